@@ -31,6 +31,7 @@ from ageing_ratios import (
 )
 from ageing_server import PATIENCE_S, median_cost
 from ageing_years import AgeingStore, WeekReport
+from bench.running import Section
 
 # Sweeps and retentions repeat every three and four weeks, so a mean of twelve has whole cycles of both.
 MEAN_WEEKS = 12
@@ -191,8 +192,8 @@ def run_log(directory: Path, options: argparse.Namespace) -> bool:
 PARTS = {"years": run_years, "loads": run_loads, "erasures": run_erasures, "sources": run_sources, "log": run_log}
 
 
-def run_part(part: str, options: argparse.Namespace) -> bool:
-    """Returns whether it has met its goals. After a failure, it shows the end of each server's log."""
+def run_part(part: str, options: argparse.Namespace) -> bool | None:
+    """Returns whether it has met its goals. After a failure, it shows the end of each log, and returns None."""
     began = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         try:
@@ -202,13 +203,13 @@ def run_part(part: str, options: argparse.Namespace) -> bool:
             for log in Path(directory).rglob("server.log"):
                 print(*log.read_text().splitlines()[-SCREEN_LINES:], sep="\n", file=sys.stderr)
             print(f"FAILED: the part {part} did not end.\n", flush=True)
-            return False
+            return None
         finally:
             print(f"The part {part} took {time.monotonic() - began:.0f} s.", file=sys.stderr)
 
 
-def main() -> None:
-    """Runs the chosen parts, each with stores of its own."""
+def main(_section: Section) -> bool:
+    """Runs the chosen parts, each with stores of its own. Returns whether all goals are met."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("lineate", type=Path, help="a release build")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=["years"])
@@ -232,8 +233,10 @@ def main() -> None:
     # In an old store, a command or the end of a server can take longer than a test allows.
     program.DEADLINE_S = PATIENCE_S
     are_met = [run_part(part, options) for part in options.only]
-    sys.exit(0 if all(are_met) else 1)
+    if None in are_met:
+        raise SystemExit("a part has failed")
+    return all(are_met)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(0 if main(Section("")) else 1)

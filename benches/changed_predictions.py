@@ -24,6 +24,7 @@ import lineate
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
+from bench.running import Section
 
 # The helpers of the tests have no types, and are not on the path of mypy.
 from program import binary, environment, serving  # type: ignore[import-not-found]
@@ -135,8 +136,8 @@ def compare(predictions: int, wrong_every: int, pairs: int) -> float:
     return float(statistics.median(ratios))
 
 
-def main() -> None:
-    """Prints a table in Markdown."""
+def main(_section: Section) -> bool:
+    """Prints a table in Markdown, and returns whether the goal is met."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("lineate", type=Path, help="a release build")
     parser.add_argument("--predictions", type=int, default=1_000_000, help="a first store has a tenth of them")
@@ -148,9 +149,9 @@ def main() -> None:
     print("|---|---:|---:|---:|---:|---:|")
     compare(options.predictions // 10, options.wrong_every, options.pairs)
     is_met = compare(options.predictions, options.wrong_every, options.pairs) <= MOST_RATIO
-    print(f"\nThe goal of at most {MOST_RATIO}x at full size is {'met' if is_met else 'MISSED'}.")
-    sys.exit(0 if is_met else 1)
+    print(f"\nThe goal of at most {MOST_RATIO}x at full size is {'met' if is_met else 'MISSED'}.", file=sys.stderr)
+    return is_met
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(0 if main(Section("")) else 1)

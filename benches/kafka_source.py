@@ -28,6 +28,7 @@ from typing import Any
 import lineate
 import pyarrow as pa
 import pyarrow.compute as pc
+from bench.running import Section, Spread
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 # The helpers of the tests have no types, and are not on the path of mypy.
@@ -222,7 +223,12 @@ def spread(values: list[float], digits: int = 0) -> str:
     return f"{middle} ({low} to {high})"
 
 
-def compare_speed(backlog: Backlog, rounds: int) -> list[Measurement]:
+def add_speed(section: Section, form: MessageFormat, ratios: list[float]) -> None:
+    """Adds the ratio to a consumer to the goals."""
+    section.at_least(1, "x", f"topic of {form.name}: times as fast as a Python consumer", Spread.of(ratios))
+
+
+def compare_speed(section: Section, backlog: Backlog, rounds: int) -> list[Measurement]:
     """Prints a table, and returns the measurements of the source. The ways take turns in going first."""
     with tempfile.NamedTemporaryFile(suffix=".ndjson") as file:
         # This also warms up the broker.
@@ -241,15 +247,21 @@ def compare_speed(backlog: Backlog, rounds: int) -> list[Measurement]:
                 results[name].append(measure(write, backlog))
     of_source = results["the source"]
     print(f"\n| {backlog.messages:,} messages | rows/s | speed of the source, times this |\n|---|---:|---:|")
+    to_consumers = []
     for name, runs in results.items():
         ratios = [ours.rows_per_s / run.rows_per_s for ours, run in zip(of_source, runs, strict=True)]
         ratio = "" if runs is of_source else spread(ratios, 2)
         print(f"| {name} | {spread([run.rows_per_s for run in runs])} | {ratio} |", flush=True)
+        if name.startswith("Python"):
+            to_consumers.append(ratios)
+    add_speed(section, backlog.format, min(to_consumers, key=statistics.median))
     return of_source
 
 
-def print_pairs(name: str, ours: Callable[[], Measurement], other: Callable[[], Measurement], pairs: int) -> None:
-    """Prints a row with both speeds, and their ratio within each pair. The two take turns in going first."""
+def print_pairs(
+    name: str, ours: Callable[[], Measurement], other: Callable[[], Measurement], pairs: int
+) -> list[float]:
+    """Prints a row with both speeds, and returns their ratio within each pair. The two take turns in going first."""
     our_speeds: list[float] = []
     other_speeds: list[float] = []
     sides = [(ours, our_speeds), (other, other_speeds)]
@@ -259,6 +271,7 @@ def print_pairs(name: str, ours: Callable[[], Measurement], other: Callable[[], 
         sides.reverse()
     ratios = [first / second for first, second in zip(our_speeds, other_speeds, strict=True)]
     print(f"| {name} | {spread(our_speeds)} | {spread(other_speeds)} | {spread(ratios, 2)} |", flush=True)
+    return ratios
 
 
 def warm_up(backlog: Backlog) -> None:
@@ -283,7 +296,7 @@ def compare_programs(backlog: Backlog, earlier: str, pairs: int) -> None:
     print_pairs(f"{backlog.messages:,} of {backlog.format.name}", lambda: run(present), lambda: run(earlier), pairs)
 
 
-def compare_formats(broker: Kafka, messages: int, pairs: int) -> None:
+def compare_formats(section: Section, broker: Kafka, messages: int, pairs: int) -> None:
     """Prints the speed of the source beside that of a consumer in Python, for Debezium and Protobuf."""
     update = captured_update(broker)
     print(f"\n| {pairs} pairs | the source, rows/s | Python, rows/s | ratio |\n|---|---:|---:|---:|")
@@ -299,7 +312,7 @@ def compare_formats(broker: Kafka, messages: int, pairs: int) -> None:
             warm_up(backlog)
             source = functools.partial(measure, by_source, backlog, checks_all=True)
             python = functools.partial(measure, by_arrow, backlog, checks_all=True)
-            print_pairs(f"{count:,} of {form.name}", source, python, pairs)
+            add_speed(section, form, print_pairs(f"{count:,} of {form.name}", source, python, pairs))
 
 
 def report_latency(broker: Kafka, samples: int) -> None:
@@ -340,8 +353,8 @@ def report_memory(backlog: Backlog, runs: list[Measurement]) -> None:
     print(f"| {10 * backlog.messages:,} | {large.rows_per_s:,.0f} | {large.peak_mib:,.0f} | {ratio:.2f} |")
 
 
-def main() -> None:
-    """Prints tables in Markdown."""
+def main(section: Section) -> None:
+    """Prints tables in Markdown, and adds the goals to a section of the report."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
     parser.add_argument("--messages", type=int, default=400_000, help="the backlog; one run has ten times as many")
@@ -357,20 +370,22 @@ def main() -> None:
     if arguments.messages < KEYS or arguments.rounds < 1 or arguments.samples < 2:
         parser.error(f"it needs at least {KEYS} messages, 1 round and 2 samples")
     os.environ["LINEATE_BIN"] = arguments.program
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout.strip())
-    print(f"{KEYS:,} keys, {PARTITIONS} partitions, {len(payment(arguments.messages))} bytes in a message")
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
+    print(
+        f"{KEYS:,} keys, {PARTITIONS} partitions, {len(payment(arguments.messages))} bytes in a message of flat JSON."
+    )
     print(f"Rounds: {arguments.rounds}. Cells have their median, with the least and the most.", flush=True)
     with Kafka() as broker:
         backlog = produce(broker, arguments.messages)
         if "against" in arguments.only and arguments.against:
             compare_programs(backlog, arguments.against, 2 * arguments.rounds)
         if "json" in arguments.only:
-            runs = compare_speed(backlog, arguments.rounds)
+            runs = compare_speed(section, backlog, arguments.rounds)
             report_latency(broker, arguments.samples)
             report_memory(backlog, runs)
         if "formats" in arguments.only:
-            compare_formats(broker, arguments.messages, arguments.rounds)
+            compare_formats(section, broker, arguments.messages, arguments.rounds)
 
 
 if __name__ == "__main__":
-    main()
+    main(Section(""))

@@ -33,6 +33,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from bench.running import Section, Spread
 
 # The helpers of the tests have no types, and are not on the path of mypy.
 from program import ROOT, Server, binary, serving  # type: ignore[import-not-found]
@@ -268,7 +269,14 @@ def median_s(costs: list[Cost]) -> float:
     return statistics.median(cost.seconds for cost in costs)
 
 
-def compare_speed(served: Served, group: str, runs: int) -> list[Cost]:
+def add_speed(section: Section, what: str, wanted: float, ours: list[Cost], peers: dict[str, list[Cost]]) -> None:
+    """Adds the ratio to the fastest peer to the goals."""
+    peer = min(peers, key=lambda name: median_s(peers[name]))
+    own_s, peer_s = (Spread.of([cost.seconds for cost in costs]) for costs in (ours, peers[peer]))
+    section.at_least(wanted, "x", f"{what}: times as fast as {peer}, the fastest peer", peer_s.over(own_s))
+
+
+def compare_speed(section: Section, served: Served, group: str, runs: int) -> list[Cost]:
     """Prints a row of the table, and returns Lineate's runs. The programs take turns."""
     ours: list[Cost] = []
     peers: dict[str, list[Cost]] = {peer: [] for peer in PEERS}
@@ -276,12 +284,13 @@ def compare_speed(served: Served, group: str, runs: int) -> list[Cost]:
         ours.append(served.make(group))
         served.settle()
         for peer, costs in peers.items():
-            if run == 0 or median_s(costs) < CLEARLY_SLOWER * min(map(median_s, peers.values())):
+            if run == 0 or costs[0].seconds < CLEARLY_SLOWER * min(other[0].seconds for other in peers.values()):
                 costs.append(run_peer(peer, group, served.data))
     for peer in PEERS:
         results = [pq.read_table(served.data.directory / f"{name}.parquet") for name in ("Lineate", peer)]
         check_agreement(results[0], results[1], peer)
     speed = min(map(median_s, peers.values())) / median_s(ours)
+    add_speed(section, f"training set for ranking, {group}", 1 if group == "windows" else WANTED_SPEED, ours, peers)
     goal = "" if group == "windows" else "met" if speed >= WANTED_SPEED else "**missed**"
     seconds = " | ".join(spread([cost.seconds for cost in costs]) for costs in (ours, *peers.values()))
     cpu_s = " / ".join(f"{statistics.median(cost.cpu_s for cost in costs):.3g}" for costs in (ours, *peers.values()))
@@ -306,7 +315,7 @@ def measure_memory(served: Served) -> list[float]:
     return [served.metric("lineate_cache_bytes") / 2**20, served.mib("RssAnon:"), served.mib("VmHWM:")]
 
 
-def measure(directory: Path, events: int, groups: list[str], runs: int, grows: bool) -> None:
+def measure(section: Section, directory: Path, events: int, groups: list[str], runs: int, grows: bool) -> None:
     """Prints the tables."""
     cards, labels, memory = events // EVENTS_PER_CARD, events // EVENTS_PER_LABEL, {}
     print(f"{events:,} events of {cards:,} cards, {labels:,} labels. All values are compared with both peers.")
@@ -318,7 +327,7 @@ def measure(directory: Path, events: int, groups: list[str], runs: int, grows: b
         if grows and "lifetime" in groups:
             memory[events] = measure_memory(served)
         served.define(groups)
-        small = {group: compare_speed(served, group, runs) for group in groups}
+        small = {group: compare_speed(section, served, group, runs) for group in groups}
     if not grows:
         return
     print(f"\n| group | processor, s | with {10 * events:,} events, once | ratio | goal of {LINEAR:g}x |")
@@ -364,8 +373,8 @@ def compare_releases(directory: Path, events: int, groups: list[str], runs: int,
             print(f"| {group} | {seconds} | {cpu_s} | {speed} |", flush=True)
 
 
-def main() -> None:
-    """Prints tables in Markdown."""
+def main(section: Section) -> None:
+    """Prints tables in Markdown, and adds the goals to a section of the report."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
     parser.add_argument("--events", type=int, default=2_000_000, help="the second store has ten times as many")
@@ -384,13 +393,15 @@ def main() -> None:
     # Like the peers' events, these have no created time, which the store warns about.
     logging.getLogger("lineate").setLevel(logging.ERROR)
     warnings.simplefilter("ignore", lineate.DataWarning)
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout.strip())
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
     with tempfile.TemporaryDirectory() as name:
         if arguments.against:
             compare_releases(Path(name), arguments.events, arguments.only, arguments.runs, arguments.against)
         else:
-            measure(Path(name), arguments.events, arguments.only, arguments.runs, grows=not arguments.no_growth)
+            measure(
+                section, Path(name), arguments.events, arguments.only, arguments.runs, grows=not arguments.no_growth
+            )
 
 
 if __name__ == "__main__":
-    main()
+    main(Section(""))

@@ -30,10 +30,11 @@ import lineate
 import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
+from bench.running import Section
 
 # The helpers of the tests have no types, and are not on the path of mypy.
 from program import ROOT, binary  # type: ignore[import-not-found]
-from ranking_features import LINEAR, PEERS, Cost, Data, Served, check_agreement, median_s, spread, started
+from ranking_features import LINEAR, PEERS, Cost, Data, Served, add_speed, check_agreement, median_s, spread, started
 
 DEFINITIONS = """
 project: main
@@ -150,10 +151,11 @@ def print_costs(what: str, costs: dict[str, list[Cost]], unit: str = "s", scale:
 
 def print_goal(what: str, ratio: float, goal: float, *, is_met: bool) -> None:
     """Prints the line below a table."""
-    print(f"\n{what}: {ratio:.2f}x. The goal of {goal:g}x is {'met' if is_met else '**missed**'}.", flush=True)
+    print(f"\n{what}: {ratio:.2f}x.", flush=True)
+    print(f"The goal of {goal:g}x is {'met' if is_met else '**missed**'}.", file=sys.stderr)
 
 
-def compare_speed(served: Served, runs: int) -> list[Cost]:
+def compare_speed(section: Section, served: Served, runs: int) -> list[Cost]:
     """Returns Lineate's runs. The programs take turns."""
     costs: dict[str, list[Cost]] = {name: [] for name in ("Lineate", *PEERS)}
     for _ in range(runs):
@@ -168,6 +170,8 @@ def compare_speed(served: Served, runs: int) -> list[Cost]:
     print_costs("training set", costs)
     speed = min(median_s(costs[peer]) for peer in PEERS) / median_s(costs["Lineate"])
     print_goal("Speed, times the faster peer's", speed, WANTED_SPEED, is_met=speed >= WANTED_SPEED)
+    peers = {peer: costs[peer] for peer in PEERS}
+    add_speed(section, "training set of related tables", WANTED_SPEED, costs["Lineate"], peers)
     return costs["Lineate"]
 
 
@@ -200,13 +204,13 @@ def compare_lookups(served: Served) -> None:
     print_goal("Processor time of the server, times the batch's", cost, WANTED_COST, is_met=cost <= WANTED_COST)
 
 
-def measure(directory: Path, events: int, runs: int, *, grows: bool) -> None:
+def measure(section: Section, directory: Path, events: int, runs: int, *, grows: bool) -> None:
     """Prints the tables."""
     customers, labels = events // EVENTS_PER_CUSTOMER, events // EVENTS_PER_LABEL
     print(f"{events:,} order lines of {customers:,} customers, {ARTICLES:,} articles, {labels:,} labels.")
     print("All values are compared with both peers. Cells have the median, with the least and the most.", flush=True)
     with loaded(generate(directory / "small", events, customers, labels)) as served:
-        small = compare_speed(served, runs)
+        small = compare_speed(section, served, runs)
         compare_lookups(served)
     if grows:
         with loaded(generate(directory / "large", 10 * events, customers, labels)) as served:
@@ -216,8 +220,8 @@ def measure(directory: Path, events: int, runs: int, *, grows: bool) -> None:
         print_goal("Growth of the processor time", growth, LINEAR, is_met=growth <= LINEAR)
 
 
-def main() -> None:
-    """Prints tables in Markdown."""
+def main(section: Section) -> None:
+    """Prints tables in Markdown, and adds the goals to a section of the report."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
     parser.add_argument("--events", type=int, default=1_000_000, help="the second store has ten times as many")
@@ -232,10 +236,10 @@ def main() -> None:
     # Like the peers' rows, these have no created time, which the store warns about.
     logging.getLogger("lineate").setLevel(logging.ERROR)
     warnings.simplefilter("ignore", lineate.DataWarning)
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout.strip())
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
     with tempfile.TemporaryDirectory() as name:
-        measure(Path(name), arguments.events, arguments.runs, grows=not arguments.no_growth)
+        measure(section, Path(name), arguments.events, arguments.runs, grows=not arguments.no_growth)
 
 
 if __name__ == "__main__":
-    main()
+    main(Section(""))

@@ -17,6 +17,7 @@ import logging
 import os
 import shutil
 import statistics
+import sys
 import tempfile
 import time
 import warnings
@@ -28,6 +29,7 @@ from pathlib import Path
 import lineate
 import numpy as np
 import pyarrow as pa
+from bench.running import Section
 from lineate import _buckets, _parts
 
 # The helpers of the tests have no types, and are not on the path of mypy.
@@ -98,7 +100,7 @@ class Cost:
 @contextlib.contextmanager
 def cpu_share(process: int, percent: int) -> Iterator[None]:
     """Limits a process to a part of one processor, as `src/load/share.rs` does."""
-    groups = next(path for path in map(Path, ("/sys/fs/cgroup/cpu", "/sys/fs/cgroup")) if path.is_dir())
+    groups = Path("/sys/fs/cgroup/cpu" if Path("/sys/fs/cgroup/cpu").is_dir() else "/sys/fs/cgroup")
     group, quota_us = groups / f"lineate-bench-{process}", PERIOD_OF_SHARE_US * percent // 100
     group.mkdir()
     try:
@@ -172,7 +174,8 @@ def speed(stores: list[Nodes], partitions: list[pa.Table], directory: Path, perc
     joins = [alone.joins_s / shared.joins_s for alone, shared in zip(*costs, strict=True)]
     whole = [alone.whole_s / shared.whole_s for alone, shared in zip(*costs, strict=True)]
     verdict = "met" if statistics.median(joins) >= WANTED_SPEED else "NOT met"
-    print(f"\nThree nodes join {spread(joins)} times as fast as one; the goal of {WANTED_SPEED:.0f} is {verdict}.")
+    print(f"\nThree nodes join {spread(joins)} times as fast as one.")
+    print(f"The goal of {WANTED_SPEED:.0f} is {verdict}.", file=sys.stderr)
     print(f"With sample and commit, they are {spread(whole)} times as fast.")
 
 
@@ -190,7 +193,7 @@ def growth(stores: list[Nodes], sizes: list[list[pa.Table]], directory: Path) ->
             print(f"| {len(nodes.nodes)} | {size} | {cost.whole_s:.1f} | {memory} | {disk} |")
 
 
-def main() -> None:
+def main(_section: Section) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=Path, help="a release build, with SQL")
     parser.add_argument("--events", type=int, default=1_000_000)
@@ -224,4 +227,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(Section(""))

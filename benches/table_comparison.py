@@ -17,6 +17,7 @@ from pathlib import Path
 
 import lineate
 import psycopg
+from bench.running import Section
 
 # The helpers of the tests have no types, and are not on the path of mypy.
 from program import serving  # type: ignore[import-not-found]
@@ -106,7 +107,7 @@ def measure(uri: str, rows: int) -> dict[str, ComparisonCost]:
     return costs
 
 
-def main() -> None:
+def main(_section: Section) -> None:
     """Prints a table in Markdown."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", nargs="?", default=os.environ.get("LINEATE_BIN"), help="default: LINEATE_BIN")
@@ -127,4 +128,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(Section(""))

@@ -34,7 +34,7 @@ const RESULTS: &str = "benches/results";
 const OTHER_RESULTS: &str = "bench-results";
 /// How long the smoke test may take. It takes a few minutes unless something hangs.
 const SMOKE_DEADLINE: Duration = Duration::from_secs(900);
-/// How long one workload may take. The longest takes a quarter of an hour unless something hangs.
+/// How long one workload may take, unless it is a script. The longest takes a quarter of an hour unless something hangs.
 const WORKLOAD_DEADLINE: Duration = Duration::from_secs(2_700);
 
 const NO_FLIGHTS: Skip = Skip::new("skip[flights-data]: the data is not here; `cargo xtask python` makes it");
@@ -52,7 +52,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measures what was not measured for this program yet, and writes benches/REPORT.md
+    /// Measures what was not measured for this program yet, and writes benches/REPORT.md, its chart and the table of the README
     ///
     /// All of it takes two to three hours. The page is written after each workload, and can be made in several runs: the last result of
     /// each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
@@ -77,7 +77,7 @@ struct ReportArguments {
     /// Times every figure is taken
     #[arg(long, default_value_t = Scale::RUNS, requires = "output", value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
-    /// Where the page goes [default: benches/REPORT.md]
+    /// Where the page goes; its chart goes beside it [default: benches/REPORT.md]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// The share of the rows, keys and labels of generated histories and of the entities in memory, such as 0.1, and the scale of TPC-H
@@ -179,7 +179,11 @@ async fn write_report(arguments: ReportArguments) -> Result<()> {
         flights,
         generated: arguments.generated,
         results: Some(results),
-        usual: Workload::value_variants().to_vec(),
+        usual: Workload::value_variants()
+            .iter()
+            .copied()
+            .filter(|one| *one != Workload::AgeingLoads)
+            .collect(),
         output: arguments.output.unwrap_or_else(|| root.join(REPORT)),
     };
     run(root, &arguments.shared, plan).await
@@ -286,13 +290,22 @@ async fn measure(
     }
     let minutes = began.elapsed().as_secs_f64() / 60.0;
     eprintln!("bench: {} took {minutes:.1} minutes", workload.name());
-    let (program, conditions) = (program.to_owned(), conditions.to_vec());
+    let (program, mut conditions) = (program.to_owned(), conditions.to_vec());
+    conditions.push(("runs".to_owned(), workload.runs(&bench.scale).to_string()));
     Ok(Part { program, conditions, date: report::today(), minutes, steal: steal.share(), section })
 }
 
 fn write_page(output: &Path, bench: &Bench, parts: &BTreeMap<Workload, Part>) -> Result<()> {
-    let page = report::render(bench.scale.runs, &Workload::with_parts(parts));
-    fs::write(output, page).map_err(Error::file(output))
+    let (workloads, chart) = (Workload::with_parts(parts), output.with_extension("svg"));
+    fs::write(&chart, report::chart(&workloads)).map_err(Error::file(&chart))?;
+    let page = report::render(&chart.file_name().unwrap_or_default().to_string_lossy(), &workloads);
+    fs::write(output, page).map_err(Error::file(output))?;
+    if output == bench.root.join(REPORT) {
+        let path = bench.root.join("README.md");
+        let old = fs::read_to_string(&path).map_err(Error::file(&path))?;
+        fs::write(&path, report::readme(&old, &workloads)?).map_err(Error::file(&path))?;
+    }
+    Ok(())
 }
 
 /// Facts of the machine and the checkout, and the versions of the peers.

@@ -71,7 +71,7 @@ pub struct DataScale {
 
 impl Scale {
     /// Times every figure of `REPORT.md` is taken.
-    pub const RUNS: u8 = 5;
+    pub const RUNS: u8 = 3;
 
     /// What `REPORT.md` is made from.
     pub fn report(runs: usize) -> Self {
@@ -97,7 +97,7 @@ impl Scale {
             cluster_nodes: vec![1, 3, 5],
             // A leader reserves times for ten seconds after the last request.
             idle_times: [Duration::from_secs(12), Duration::from_secs(10)],
-            leader_kills: 200,
+            leader_kills: 40,
             stream: (20, 300_000, Duration::from_secs(600)),
             pushes_before_kill: 1_000_000,
             day: (2_000_000, 200.0, Duration::from_secs(20)),

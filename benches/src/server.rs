@@ -151,16 +151,21 @@ impl Server {
     /// # Errors
     /// Its process is gone.
     pub async fn settle(&self) -> Result<()> {
-        let (since, (share, time)) = (Instant::now(), IDLE);
-        while since.elapsed() < LONGEST_WORK {
-            let cpu = CpuTime::watch(self.serving.process.id())?;
-            sleep(time).await;
-            if cpu.used_s()? < share * time.as_secs_f64() {
-                break;
-            }
-        }
-        Ok(())
+        settle(self.serving.process.id()).await
     }
+}
+
+/// Like [`Server::settle`], for any process.
+pub(crate) async fn settle(process_id: u32) -> Result<()> {
+    let (since, (share, time)) = (Instant::now(), IDLE);
+    while since.elapsed() < LONGEST_WORK {
+        let cpu = CpuTime::watch(process_id)?;
+        sleep(time).await;
+        if cpu.used_s()? < share * time.as_secs_f64() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// The value of a metric that is a whole number; `None` if the server does not have it. `name` includes the labels.

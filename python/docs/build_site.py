@@ -81,7 +81,7 @@ def publish(source: Path) -> None:
         if not target.exists():
             # MkDocs reports it.
             return link[0]
-        if target.suffix != ".md" and target.relative_to(ROOT).parts[0] not in PUBLISHED:
+        if target.suffix not in {".md", ".svg"} and target.relative_to(ROOT).parts[0] not in PUBLISHED:
             return link["text"]
         publish(target)
         return f"[{link['text']}]({os.path.relpath(place(target), page.parent)}{link['anchor'] or ''})"

@@ -87,6 +87,22 @@ impl Redis {
         Ok(Self { serving: Server { address: free.to_string(), process } })
     }
 
+    /// Makes it also listen with TLS, and returns that address.
+    pub(crate) async fn listen_with_tls(&self, certificate: &Path, key: &Path) -> Result<String> {
+        let reserved = ReservedPorts::new(1).map_err(broken)?;
+        let mut pipeline = Pipeline::default();
+        for (name, value) in [
+            ("tls-cert-file", certificate.display().to_string()),
+            ("tls-key-file", key.display().to_string()),
+            ("tls-auth-clients", "no".to_owned()),
+            ("tls-port", reserved.first().to_string()),
+        ] {
+            pipeline.push(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()]);
+        }
+        self.connect().await?.send(pipeline).await?;
+        Ok(format!("127.0.0.1:{}", reserved.first()))
+    }
+
     /// Opens a connection.
     ///
     /// # Errors

@@ -1,6 +1,6 @@
 //! `redis-benchmark`, which asks Lineate and Redis in the same way.
 
-use std::process::Command;
+use std::{path::PathBuf, process::Command};
 
 use crate::{Error, Result};
 
@@ -19,6 +19,8 @@ pub struct Load {
     pub keys: u64,
     /// The words of the command.
     pub command: Vec<String>,
+    /// With TLS, the certificate of the authority to trust.
+    pub authority: Option<PathBuf>,
 }
 
 /// What it measured.
@@ -30,6 +32,12 @@ pub struct Answered {
     pub p50_ms: f64,
     /// The latency that one in a hundred exceeds.
     pub p99_ms: f64,
+}
+
+/// Whether the installed Redis was built with TLS.
+pub(crate) fn has_tls() -> bool {
+    let help = Command::new(PROGRAM).arg("--help").output();
+    help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--tls"))
 }
 
 /// Asks a server.
@@ -47,6 +55,9 @@ pub async fn run(address: &str, load: &Load) -> Result<Answered> {
         ("-r", load.keys),
     ] {
         command.args([option, &number.to_string()]);
+    }
+    if let Some(authority) = &load.authority {
+        command.args(["--tls", "--cacert"]).arg(authority);
     }
     command.args(&load.command);
     let output = tokio::task::spawn_blocking(move || command.output()).await;

@@ -6,8 +6,17 @@ use super::{Section, Table, figure, whole};
 use crate::load::Spread;
 
 /// The programs that Lineate is compared with. A ratio to one of them has its name in [`Goal::what`].
-const PEERS: [&str; 8] =
-    ["DataFusion", "DuckDB", "etcd", "Evidently", "Feast", "Polars", "Redis", "redis-py"];
+const PEERS: [&str; 9] = [
+    "DataFusion",
+    "DuckDB",
+    "etcd",
+    "Evidently",
+    "Feast",
+    "Polars",
+    "Redis",
+    "redis-py",
+    "a Python consumer",
+];
 
 /// A goal and its figure.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

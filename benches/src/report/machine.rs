@@ -33,17 +33,23 @@ impl Machine {
     pub fn read(root: &Path, scratch: &Path, lineate: &Path) -> Self {
         let (processor, processors) = processor(&read("/proc/cpuinfo"));
         let system = read("/proc/sys/kernel/osrelease");
-        // Only what the program and the benchmarks are built from. The page and the results change with every workload.
-        let status = ["status", "--porcelain", "--untracked-files=no", "--", ":!*.md", ":!benches/results"];
+        // Only what the benchmarks are built from. The page and the results change with every workload.
+        let status =
+            ["status", "--porcelain", "--untracked-files=no", "--", ":!*.md", ":!*.svg", ":!benches/results"];
         let changed = said(root, "git", &status).is_some();
         let commit = said(root, "git", &["rev-parse", "--short=12", "HEAD"]).unwrap_or_default();
+        let version = said(root, lineate, &["--version"]).unwrap_or_default();
         let facts = vec![
             ("processor", format!("{processor}, {processors} visible")),
             ("memory", memory(&read("/proc/meminfo"))),
             ("system", format!("Linux {}", system.trim())),
             ("file system", file_system(&read("/proc/self/mounts"), scratch)),
-            ("commit", format!("{commit}{}", if changed { " and changes not committed" } else { "" })),
-            ("lineate", said(root, lineate, &["--version"]).unwrap_or_default()),
+            ("commit", commit_of(&version).unwrap_or("unknown").to_owned()),
+            (
+                "commit of the benchmarks",
+                format!("{commit}{}", if changed { " and changes not committed" } else { "" }),
+            ),
+            ("lineate", version),
             ("compiler", said(root, "rustc", &["--version"]).unwrap_or_default()),
             ("profile", Self::build_kind(lineate)),
         ];
@@ -76,6 +82,12 @@ pub fn today() -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let text = TimestampUs(i64::try_from(now.as_micros()).unwrap_or_default()).to_string();
     text.split('T').next().unwrap_or_default().to_owned()
+}
+
+/// The commit that a program names in its version. The checkout may have moved on since it was built.
+fn commit_of(version: &str) -> Option<&str> {
+    let (commit, _) = version.split_once('(')?.1.split_once(',')?;
+    commit.bytes().any(|digit| digit != b'0').then_some(commit)
 }
 
 fn read(path: &str) -> String {
@@ -126,6 +138,13 @@ fn ticks(stat: &str) -> Option<Ticks> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_commit_is_that_of_the_program() {
+        assert_eq!(commit_of("lineate 0.17.0 (de85182f, with SQL) with connectors"), Some("de85182f"));
+        assert_eq!(commit_of("lineate 0.17.0 (with SQL) with connectors"), None);
+        assert_eq!(commit_of("lineate 0.9.0 (00000000, without SQL)"), None);
+    }
 
     #[test]
     fn facts_are_read_from_what_linux_tells() {

@@ -1,18 +1,25 @@
 //! The page: ratios to peers, conditions, and sections of text and tables, rendered as Markdown.
 
+mod chart;
 mod goal;
 mod machine;
 mod number;
 mod page;
+mod readme;
 mod results;
 
 use serde::{Deserialize, Serialize};
 
+pub use chart::chart;
 pub use goal::{Bound, Goal, goals};
 pub use machine::{Machine, Steal, today};
 pub use number::{cell, figure, percent, ratio, whole};
 pub use page::{render, table};
+pub use readme::readme;
 pub use results::{Part, Results, identify};
+
+/// Follows a figure that the client limits.
+pub(crate) const CLIENT_LIMITS: &str = "†";
 
 /// What one workload has to say.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

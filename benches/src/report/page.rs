@@ -7,15 +7,19 @@ use super::{Part, Table};
 const INTRODUCTION: &str = "\
 # Benchmarks
 
+{PROGRAMS}
+
+![The ratios of Lineate to its peers, which the table below also lists]({CHART})
+
 ```console
-$ cargo run --release -p lineate-bench -- report              # all workloads without a result for this program
+$ cargo run --release -p lineate-bench -- report              # the workloads without a result for this program
 $ cargo run --release -p lineate-bench -- report --only w1    # one workload
 ```
 
-This writes the page from the last [result](results) of each workload; do not edit it. The [conditions](#conditions) name the commit
-that was measured. [Performance](../docs/performance.md) describes the data and explains the figures.
+This writes the page from the last [result](results) of each workload; do not edit it. The [conditions](#conditions) name the machine
+and the peers. [Performance](../docs/performance.md) describes the data and explains the figures.
 
-- A figure is the median of {RUNS}, with the least and the greatest in parentheses, unless its section says otherwise. A ratio is the
+- A figure is the median of the runs that its section names, with the least and the greatest in parentheses. A ratio is the
   quotient of two medians, with the least and the greatest that two runs can give.
 - Machines differ, so compare figures within one table. The load generator, the server and the peers share the processors. Processor
   time per operation is that of the server alone, user and system.
@@ -23,18 +27,18 @@ that was measured. [Performance](../docs/performance.md) describes the data and 
 
 ## Beside peers
 
-A program is *ahead* if it is better in all runs.
+A program is *ahead* if it is better in all runs. The chart shows the inverse of each ratio in which less is better.
+† marks a figure that the client limits, and a ratio with such a figure.
 
 | what | ratio | ahead |
 |---|---:|---|
 ";
 
-/// The page, Markdown. Each figure was taken `runs` times. `workloads` has the name of each, and its result if there is one.
-pub fn render(runs: usize, workloads: &[(String, Option<&Part>)]) -> String {
-    let of_runs = if runs == 1 { "one run".to_owned() } else { format!("{runs} runs") };
+/// The page, Markdown. `chart` is the name of the file with its chart. `workloads` has the name of each, and its result if there is one.
+pub fn render(chart: &str, workloads: &[(String, Option<&Part>)]) -> String {
     let measured: Vec<(&str, &Part)> =
         workloads.iter().filter_map(|(name, part)| Some((name.as_str(), (*part)?))).collect();
-    let mut text = INTRODUCTION.replace("{RUNS}", &of_runs);
+    let mut text = INTRODUCTION.replace("{PROGRAMS}", &programs(&measured)).replace("{CHART}", chart);
     text.extend(measured.iter().map(|(_, part)| ratios_to_peers(part)));
     text += &not_measured(workloads);
     text += &conditions(&measured);
@@ -42,6 +46,27 @@ pub fn render(runs: usize, workloads: &[(String, Option<&Part>)]) -> String {
         text += &section(workload, part);
     }
     text
+}
+
+/// Says which programs were measured. Two builds of one commit are two programs.
+pub(super) fn programs(measured: &[(&str, &Part)]) -> String {
+    let name = |part: &Part| {
+        let version = condition(part, "lineate").split(' ').nth(1).unwrap_or("unknown");
+        match condition(part, "commit") {
+            "unknown" => format!("**version {version}** (unknown commit)"),
+            commit => format!("**version {version}** (commit `{commit}`)"),
+        }
+    };
+    match measured.first() {
+        None => "Nothing was measured.".to_owned(),
+        Some(&(_, first)) if measured.iter().all(|(_, part)| part.program == first.program) => {
+            format!("These figures are of {}.", name(first))
+        }
+        Some(_) => {
+            let builds = values(measured, |part| format!("{}, build `{}`", name(part), part.program));
+            format!("These figures are of **several programs**: {builds}.")
+        }
+    }
 }
 
 /// A row for each ratio to a peer, with a link to its section.
@@ -71,7 +96,7 @@ fn conditions(measured: &[(&str, &Part)]) -> String {
     for (name, _) in measured.iter().flat_map(|(_, part)| &part.conditions) {
         if !seen.contains(&name.as_str()) {
             seen.push(name);
-            text += &format!("| {name} | {} |\n", values(measured, name));
+            text += &format!("| {name} | {} |\n", values(measured, |part| condition(part, name).to_owned()));
         }
     }
     if let Some(most) = measured.iter().filter_map(|(_, part)| part.steal).reduce(f64::max) {
@@ -84,17 +109,17 @@ fn conditions(measured: &[(&str, &Part)]) -> String {
 }
 
 /// The most common value of a condition, followed by each other value and the workloads that have it.
-fn values(measured: &[(&str, &Part)], name: &str) -> String {
-    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
-    for (workload, part) in measured {
-        let value = condition(part, name);
+fn values(measured: &[(&str, &Part)], value_of: impl Fn(&Part) -> String) -> String {
+    let mut groups: Vec<(String, Vec<&str>)> = Vec::new();
+    for &(workload, part) in measured {
+        let value = value_of(part);
         match groups.iter_mut().find(|(other, _)| *other == value) {
             Some((_, workloads)) => workloads.push(workload),
             None => groups.push((value, vec![workload])),
         }
     }
     groups.sort_by_key(|(_, workloads)| Reverse(workloads.len()));
-    let usual = groups.first().map(|(value, _)| (*value).to_owned());
+    let usual = groups.first().map(|(value, _)| value.clone());
     let others =
         groups.iter().skip(1).map(|(value, workloads)| format!("for {}: {value}", workloads.join(", ")));
     usual.into_iter().chain(others).collect::<Vec<_>>().join("; ")
@@ -111,8 +136,9 @@ fn anchor(title: &str) -> String {
     kept.flat_map(char::to_lowercase).map(|c| if c == ' ' { '-' } else { c }).collect()
 }
 
-fn section(workload: &str, Part { section, .. }: &Part) -> String {
-    let mut text = format!("\n## {}\n\n`--only {workload}`\n", section.title);
+fn section(workload: &str, part: &Part) -> String {
+    let (section, runs) = (&part.section, condition(part, "runs"));
+    let mut text = format!("\n## {}\n\n`--only {workload}`. Runs: {runs}, unless noted.\n", section.title);
     for paragraph in &section.paragraphs {
         text += &format!("\n{paragraph}\n");
     }
@@ -166,7 +192,11 @@ mod tests {
         };
         let part = |commit: &str, system: &str, steal, section| Part {
             program: commit.into(),
-            conditions: vec![("system".into(), system.into()), ("commit".into(), commit.into())],
+            conditions: vec![
+                ("system".into(), system.into()),
+                ("commit".into(), commit.into()),
+                ("runs".into(), "3".into()),
+            ],
             date: "2026-01-02".into(),
             minutes: 1.0,
             steal,
@@ -177,7 +207,9 @@ mod tests {
         let without_peer = part("ab12", "Linux 7", Some(0.05), Section::default());
         let workloads =
             [("loads", Some(&loads)), ("w1", Some(&later)), ("w2", Some(&without_peer)), ("w3", None)];
-        let page = render(5, &workloads.map(|(name, part)| (name.to_owned(), part)));
+        let page = render("chart.svg", &workloads.map(|(name, part)| (name.to_owned(), part)));
+        assert!(page.starts_with("# Benchmarks\n\nThese figures are of **several programs**"), "{page}");
+        assert_eq!(programs(&[("w1", &later)]), "These figures are of **version unknown** (commit `cd34`).");
         let (_, from_ratios) = page.split_once("|---|---:|---|\n").expect("it has ratios");
         expect![[r#"
             | [loads, times DuckDB](#loads-all) | 0.500x (0.300–0.800) | DuckDB |
@@ -193,11 +225,12 @@ mod tests {
             |---|---|
             | system | Linux 7; for loads: Linux 6 |
             | commit | ab12; for w1: cd34 |
+            | runs | 3 |
             | taken by other machines | at most 5.0 % of the processor time of a workload |
 
             ## Loads: all
 
-            `--only loads`
+            `--only loads`. Runs: 3, unless noted.
 
             What it is.
 
@@ -212,7 +245,7 @@ mod tests {
 
             ## W1
 
-            `--only w1`
+            `--only w1`. Runs: 3, unless noted.
         "#]]
         .assert_eq(from_ratios);
     }

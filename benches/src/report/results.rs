@@ -81,17 +81,25 @@ mod tests {
 
     use clap::ValueEnum;
 
-    use super::{super::render, *};
-    use crate::{scale::Scale, workload::Workload};
+    use super::{
+        super::{chart, readme, render},
+        *,
+    };
+    use crate::workload::Workload;
 
     #[test]
-    fn the_page_is_what_the_results_give() {
+    fn the_page_the_chart_and_the_readme_are_what_the_results_give() {
         let benches = xtask::tree::root().join("benches");
         let results = Results::open(benches.join("results")).expect("opens");
         let load = |workload: &Workload| Some((*workload, results.load(&workload.name())?));
         let parts: BTreeMap<Workload, Part> = Workload::value_variants().iter().filter_map(load).collect();
-        let page = render(Scale::RUNS.into(), &Workload::with_parts(&parts));
-        expect_test::expect_file![benches.join("REPORT.md")].assert_eq(&page);
+        let workloads = Workload::with_parts(&parts);
+        expect_test::expect_file![benches.join("REPORT.md")].assert_eq(&render("REPORT.svg", &workloads));
+        expect_test::expect_file![benches.join("REPORT.svg")].assert_eq(&chart(&workloads));
+        let path = xtask::tree::root().join("README.md");
+        let text = readme(&fs::read_to_string(&path).expect("reads"), &workloads).expect("has markers");
+        assert!(!text.contains(": not measured") && !text.contains("| not measured"), "{text}");
+        expect_test::expect_file![path].assert_eq(&text);
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub(super) struct Measured {
     pub(super) late_ms: Spread,
     /// Processor time of the processes behind it, per operation.
     pub(super) cpu_us: Spread,
+    /// That of this process, which is the client.
+    pub(super) client_cpu_us: Spread,
     pub(super) answered: u64,
     pub(super) failed: u64,
     pub(super) error: Option<String>,
@@ -44,14 +46,15 @@ pub(super) async fn measure<T: Target>(
     runs: usize,
     run: impl AsyncFn(&Arc<T>) -> Outcome,
 ) -> Result<Vec<Measured>> {
-    let mut outcomes: Vec<Vec<(Outcome, f64)>> = ways.iter().map(|_| Vec::new()).collect();
+    let mut outcomes: Vec<Vec<(Outcome, [f64; 2])>> = ways.iter().map(|_| Vec::new()).collect();
     for _ in 0..runs {
         for (way, outcomes) in ways.iter().zip(&mut outcomes).rev() {
             let processes = way.process_ids.iter().map(|id| CpuTime::watch(*id));
             let processes = processes.collect::<Result<Vec<_>>>()?;
+            let client = CpuTime::watch(std::process::id())?;
             let outcome = run(&way.target).await;
             let used_s = processes.iter().map(CpuTime::used_s).sum::<Result<f64>>()?;
-            let cpu_us = used_s * 1e6 / outcome.answered as f64;
+            let cpu_us = [used_s, client.used_s()?].map(|seconds| seconds * 1e6 / outcome.answered as f64);
             outcomes.push((outcome, cpu_us));
         }
     }
@@ -75,7 +78,7 @@ impl Measured {
     }
 }
 
-fn measured(name: &'static str, outcomes: &[(Outcome, f64)]) -> Measured {
+fn measured(name: &'static str, outcomes: &[(Outcome, [f64; 2])]) -> Measured {
     let spread =
         |figure: &dyn Fn(&Outcome) -> f64| Spread::of(outcomes.iter().map(|(outcome, _)| figure(outcome)));
     let latency = |share| spread(&|outcome: &Outcome| outcome.latency.quantile_ms(share));
@@ -87,7 +90,8 @@ fn measured(name: &'static str, outcomes: &[(Outcome, f64)]) -> Measured {
         p99_ms: latency(0.99),
         p999_ms: outcomes.iter().all(|(outcome, _)| counts(&outcome.latency)).then(|| latency(0.999)),
         late_ms: spread(&|outcome| outcome.lateness.quantile_ms(0.5)),
-        cpu_us: Spread::of(outcomes.iter().map(|(_, cpu_us)| *cpu_us)),
+        cpu_us: Spread::of(outcomes.iter().map(|(_, [server, _])| *server)),
+        client_cpu_us: Spread::of(outcomes.iter().map(|(_, [_, client])| *client)),
         answered: outcomes.iter().map(|(outcome, _)| outcome.answered).sum(),
         failed: outcomes.iter().map(|(outcome, _)| outcome.failed).sum(),
         error: outcomes.iter().find_map(|(outcome, _)| outcome.error.as_ref()).map(ToString::to_string),

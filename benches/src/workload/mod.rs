@@ -15,6 +15,7 @@ mod overhead;
 mod push;
 mod python_package;
 mod replication;
+mod scripts;
 mod sql;
 mod tpch;
 mod training;
@@ -164,6 +165,26 @@ pub enum Workload {
     PythonInstall,
     /// A training set of a million labels and 50 histories of a million rows.
     W3,
+    /// A training set for each kind of aggregate, beside Polars and DuckDB.
+    RankingFeatures,
+    /// Features over orders and their articles, beside Polars and DuckDB.
+    RelatedTables,
+    /// A source that reads JSON from Kafka, beside consumers in Python.
+    KafkaSource,
+    /// The same with Debezium and Protobuf.
+    KafkaFormats,
+    /// Comparing a table of PostgreSQL with its view.
+    TableComparison,
+    /// Finding the changed ones among a million predictions.
+    ChangedPredictions,
+    /// A training set in parts, on one node and on three.
+    SparkParts,
+    /// Three years of a governed store.
+    Ageing,
+    /// Stores with many erasures, results of checks, and predictions.
+    AgeingRecords,
+    /// A store with a million loads. It can take two hours, so it runs only if it is named.
+    AgeingLoads,
 }
 
 impl Workload {
@@ -199,6 +220,25 @@ impl Workload {
     /// Its name on the command line.
     pub fn name(self) -> String {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+
+    /// How often it takes its figures, unless its section says otherwise.
+    pub const fn runs(self, scale: &Scale) -> usize {
+        match self {
+            Self::Day
+            | Self::DayOneNode
+            | Self::Lineage
+            | Self::Certificate
+            | Self::Memory
+            | Self::Outages
+            | Self::Endure
+            | Self::PythonInstall
+            | Self::TableComparison
+            | Self::Ageing
+            | Self::AgeingRecords
+            | Self::AgeingLoads => 1,
+            _ => scale.runs,
+        }
     }
 
     /// The name of each workload, with its result among `parts`.
@@ -262,6 +302,16 @@ impl Workload {
             Self::Endure => endure::run(bench).await,
             Self::PythonInstall => python_package::run(bench, "install"),
             Self::W3 => training::run_histories(bench, "W3", &Histories::W3, 5.0).await,
+            Self::RankingFeatures
+            | Self::RelatedTables
+            | Self::KafkaSource
+            | Self::KafkaFormats
+            | Self::TableComparison
+            | Self::ChangedPredictions
+            | Self::SparkParts
+            | Self::Ageing
+            | Self::AgeingRecords
+            | Self::AgeingLoads => scripts::run(bench, &self.name()),
         }
     }
 }
@@ -300,10 +350,16 @@ impl Bench {
     }
 
     /// A directory for generated files. Before it is made, those with other names are removed if they are not to be kept.
+    /// That of W1 stays, because many workloads use it.
     fn directory_for(&self, name: &str) -> Result<PathBuf> {
         let directory = self.generated.join(name);
         if !self.keeps_generated && !directory.exists() && self.generated.exists() {
-            fs::remove_dir_all(&self.generated).map_err(Error::file(&self.generated))?;
+            for entry in fs::read_dir(&self.generated).map_err(Error::file(&self.generated))? {
+                let other = entry.map_err(Error::file(&self.generated))?.path();
+                if !other.ends_with("W1") {
+                    fs::remove_dir_all(&other).map_err(Error::file(&other))?;
+                }
+            }
         }
         fs::create_dir_all(&directory).map_err(Error::file(&directory))?;
         Ok(directory)

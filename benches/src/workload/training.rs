@@ -30,7 +30,7 @@ use crate::{
 /// The most runs of a long job.
 const MOST_LONG_RUNS: usize = 3;
 /// In a long job, a peer that takes so many times as long as the fastest one does not run again.
-const FAR_BEHIND: f64 = 1.5;
+const BEHIND: f64 = 1.1;
 
 /// How a job is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,10 @@ pub(super) async fn run_histories(
     let taken = take(bench, &job, method).await?;
     let runs = match method {
         Method::Long => {
-            format!(" Runs: {}, or one of a peer that is far behind the fastest.", taken.made.len())
+            format!(
+                " Runs: {}, or one of the floor and of a peer that is a tenth behind the fastest.",
+                taken.made.len()
+            )
         }
         _ => String::new(),
     };
@@ -134,11 +137,13 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
     let (mut taken, mut scripts) = (Taken::default(), python::SCRIPTS.to_vec());
     for run in 1..=runs {
         tell(&format!("training sets of {}, run {run}", job.name));
-        let start = Instant::now();
-        for path in job.files() {
-            file::decode(path)?;
+        if run == 1 || !is_long {
+            let start = Instant::now();
+            for path in job.files() {
+                file::decode(path)?;
+            }
+            taken.decode_s.push(start.elapsed().as_secs_f64());
         }
-        taken.decode_s.push(start.elapsed().as_secs_f64());
         let made = make(&server, job).await?;
         let mut of_command = None;
         if let Some(store) = &store {
@@ -169,7 +174,7 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
                 }
             }
             if let Some((_, fastest)) = taken.fastest_peer().filter(|_| is_long && run == 1) {
-                answered.retain(|(_, seconds)| *seconds < fastest.median * FAR_BEHIND);
+                answered.retain(|(_, seconds)| *seconds < fastest.median * BEHIND);
             }
             scripts = answered.into_iter().map(|(script, _)| script).collect();
         }

@@ -14,6 +14,8 @@ use crate::{
 
 /// There are many variants, and each run of the peers takes long.
 const MOST_RUNS: usize = 3;
+/// The variants that are slowest to load. The others run once.
+const REPEATED: [&str; 2] = ["2 million keys", "365 daily files"];
 /// The peer that the goals name.
 const DUCKDB: &str = "DuckDB";
 
@@ -28,13 +30,23 @@ struct Taken {
 }
 
 pub(super) async fn run(bench: &Bench) -> Result<Section> {
-    let columns =
-        ["data", "loads", "DuckDB sorts", "ratio", "training set", "DuckDB", "ratio", "Polars, streaming"];
+    let columns = [
+        "data",
+        "runs",
+        "loads",
+        "DuckDB sorts",
+        "ratio",
+        "training set",
+        "DuckDB",
+        "ratio",
+        "Polars, streaming",
+    ];
     let mut table = Table::new("Seconds, and times as fast as DuckDB", &columns);
     let (mut of_loads, mut of_sets) = (Vec::new(), Vec::new());
     for (name, histories) in &Histories::VARIANTS {
         let (_, job) = bench.generate("variant", histories)?;
-        let Taken { loads, sorts, sets, mut peers } = take(bench, name, &job)?;
+        let runs = if REPEATED.contains(name) { bench.scale.runs.min(MOST_RUNS) } else { 1 };
+        let Taken { loads, sorts, sets, mut peers } = take(bench, name, &job, runs)?;
         let [loads, sorts, sets, joins] =
             [loads, sorts, sets, peers.remove(DUCKDB).unwrap_or_default()].map(Spread::of);
         let beside = |ours: Spread, theirs: Spread| {
@@ -42,39 +54,39 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         };
         let polars =
             peers.pop_first().map_or("fails".to_owned(), |(_, seconds)| figure(Spread::of(seconds).median));
-        let cells = [(*name).to_owned()].into_iter().chain(beside(loads, sorts)).chain(beside(sets, joins));
+        let cells = [(*name).to_owned(), runs.to_string()]
+            .into_iter()
+            .chain(beside(loads, sorts))
+            .chain(beside(sets, joins));
         table.row(cells.chain([polars]));
-        of_loads.push((name, sorts.over(loads)));
+        let what = format!("loads with {name}: times as fast as DuckDB sorts them");
+        of_loads.push(Goal::at_least(1.0, "x", what, sorts.over(loads)));
         of_sets.push((name, joins.over(sets)));
         bench.forget("variant")?;
         // Lets a signal or the deadline end the workload.
         tokio::task::yield_now().await;
     }
-    let worst = |what: &str, least: f64, ratios: Vec<(&&str, Spread)>| {
-        let (name, ratio) = ratios.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median))?;
-        Some(Goal::at_least(
-            least,
-            "x",
-            format!("{what} on the worst data, {name}: times as fast as DuckDB"),
-            ratio,
-        ))
-    };
+    let worst =
+        of_sets.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median)).map(|(name, ratio)| {
+            Goal::at_least(4.0, "x", format!("W1 on the worst data, {name}: times as fast as DuckDB"), ratio)
+        });
     Ok(Section {
         title: "W1 on other data".into(),
-        paragraphs: vec![format!(
-            "[Loads](#loads-of-histories) and [W1](#training-set-w1) with commands, {MOST_RUNS} runs each. Rows, nulls and \
+        paragraphs: vec![
+            "[Loads](#loads-of-histories) and [W1](#training-set-w1) with commands. Rows, nulls and \
              sums of floats are held against the peers'. Polars runs again only if it beats DuckDB."
-        )],
-        goals: [worst("loads", 0.8, of_loads), worst("W1", 4.0, of_sets)].into_iter().flatten().collect(),
+                .into(),
+        ],
+        goals: of_loads.into_iter().chain(worst).collect(),
         tables: vec![table],
         ..Section::default()
     })
 }
 
-fn take(bench: &Bench, name: &str, job: &Job) -> Result<Taken> {
+fn take(bench: &Bench, name: &str, job: &Job, runs: usize) -> Result<Taken> {
     let (mut taken, output) = (Taken::default(), bench.scratch.join("set.parquet"));
     let mut scripts = vec![python::DUCKDB_JOIN, python::POLARS_STREAMING];
-    for run in 1..=bench.scale.runs.min(MOST_RUNS) {
+    for run in 1..=runs {
         tell(&format!("W1 with {name}, run {run}"));
         let store = Embedded::new(&bench.lineate, &bench.scratch, job)?;
         taken.loads.push(store.load(job)?);

@@ -1,12 +1,13 @@
 //! Lookups that are not usual: of many features, of vectors, of many entities, and of entities without rows. Then `redis-benchmark`, which
 //! sends Lineate and Redis the same commands.
 
-use std::sync::Arc;
+use std::{path::Path, process::Command, sync::Arc, time::Instant};
 
 use lineate_client::{
     Client,
     v1::{EntityColumn, EntityColumns, entity_column},
 };
+use lineate_harness::Node;
 
 use super::{
     super::measure::{Measured, Way, measure, with_few_failures},
@@ -23,7 +24,7 @@ use crate::{
         redis::Redis,
         redis_benchmark::{self, Answered, Load},
     },
-    report::{Goal, Section, Table, cell, figure, ratio, whole},
+    report::{CLIENT_LIMITS, Goal, Section, Table, cell, figure, percent, ratio, whole},
     server::{self, Server},
 };
 
@@ -31,6 +32,8 @@ use crate::{
 const CONNECTIONS: usize = 16;
 /// Connections of `redis-benchmark`.
 const REDIS_CONNECTIONS: usize = 50;
+/// `redis-benchmark` has one thread. It limits a figure if it uses this share of a processor.
+const BUSY_CLIENT: f64 = 0.9;
 
 /// What is asked over gRPC.
 #[derive(Debug, Clone, Copy)]
@@ -53,13 +56,27 @@ const SHAPES: [Shape; 7] = [
 
 /// What `redis-benchmark` asks: the kind of row, how many of its fields, and how many commands at a time. Then how many times as many as
 /// Redis Lineate should answer.
-const COMMANDS: [(Wide, usize, usize, Option<f64>); 5] = [
+type Hmget = (Wide, usize, usize, Option<f64>);
+
+const TLS_COMMANDS: [Hmget; 2] = [(Wide::Fifty, 20, 1, Some(1.0)), (Wide::Fifty, 20, 16, Some(2.0))];
+const COMMANDS: [Hmget; 7] = [
     (Wide::Fifty, 5, 1, Some(1.0)),
+    (Wide::Fifty, 20, 1, Some(1.0)),
+    (Wide::Fifty, 20, 16, Some(2.0)),
     (Wide::Fifty, 50, 1, Some(1.5)),
     (Wide::Fifty, 50, 16, Some(4.0)),
     (Wide::Thousand, 1_000, 1, None),
     (Wide::Vector, 1, 1, None),
 ];
+
+/// One run of `redis-benchmark`.
+struct Run {
+    answered: Answered,
+    /// The server's processor time for a lookup.
+    cpu_us: f64,
+    /// The share of a processor that the client used.
+    client_share: f64,
+}
 
 /// Lookups of one shape, of the server or of the echo.
 #[derive(Debug)]
@@ -79,31 +96,73 @@ pub(in crate::workload) async fn run(bench: &Bench) -> Result<Section> {
         server.load(log, file).await?;
     }
     server.settle().await?;
-    let mut tables = vec![over_grpc(bench, &server).await?];
-    let mut goals = Vec::new();
-    if bench.redis.is_ok() {
-        let redis = Redis::start(server.beside())?;
-        for wide in Wide::ALL {
-            let keys = (0..wide.rows(bench.scale.wide_rows)).map(|row| wide.redis_key(row));
-            redis.copy(&server.resp, keys).await?;
-        }
-        let (table, of_commands) = over_resp(bench, &server, &redis).await?;
-        tables.push(table);
-        goals = of_commands;
-    }
-    Ok(Section {
+    let mut section = Section {
         title: "Lookups of wide rows".into(),
         paragraphs: vec![
             "Rows with 50 numbers, with 1,000 numbers, and with a vector of 768 floats, each of a view of its own; keys are \
              asked for at random. The *echo* returns a reply of the server that was made before. Where Redis is a peer, \
              `redis-benchmark` sends both the same HMGET, and Redis has the same hashes."
                 .into(),
+            format!(
+                "{CLIENT_LIMITS} marks a figure that the client limits; compare the processor time per lookup there. Over gRPC, the \
+                 client then takes more of the shared processors than the server. `redis-benchmark` then keeps its one thread \
+                 busy for at least {} of the time.",
+                percent(BUSY_CLIENT)
+            ),
         ],
-        goals,
-        tables,
+        tables: vec![over_grpc(bench, &server).await?],
         notes: server.refusals()?.into_iter().collect(),
-        skipped: bench.redis.as_ref().err().map(|skip| skip.of("`redis-benchmark`")).into_iter().collect(),
-    })
+        ..Section::default()
+    };
+    if let Err(skip) = &bench.redis {
+        section.skipped.push(skip.of("`redis-benchmark`"));
+        return Ok(section);
+    }
+    let redis = Redis::start(&bench.scratch)?;
+    for wide in Wide::ALL {
+        let keys = (0..wide.rows(bench.scale.wide_rows)).map(|row| wide.redis_key(row));
+        redis.copy(&server.resp, keys).await?;
+    }
+    let asked = [
+        (server.serving.process.id(), server.resp.clone()),
+        (redis.serving.process.id(), redis.serving.address.clone()),
+    ];
+    over_resp(bench, &mut section, &asked, None).await?;
+    if redis_benchmark::has_tls() {
+        over_tls(bench, &mut section, server, &redis).await?;
+    } else {
+        section.skipped.push("HMGET with TLS: the installed Redis has no TLS".to_owned());
+    }
+    Ok(section)
+}
+
+/// Serves the same store again with TLS. Redis gets the same certificate.
+async fn over_tls(bench: &Bench, section: &mut Section, server: Server, redis: &Redis) -> Result<()> {
+    let directory = server.stop()?;
+    let place = |name: &str| directory.path().join(name);
+    let mut command = Command::new(&bench.lineate);
+    command.args(["cluster", "certificates", "--nodes", "1", "--output"]).arg(place("certs"));
+    let made = command.output().map_err(Error::run("lineate"))?;
+    if !made.status.success() {
+        return Err(Error::program("lineate", String::from_utf8_lossy(&made.stderr)));
+    }
+    let (certificate, key) = (place("certs/node-1.pem"), place("certs/node-1.key"));
+    let mut node = Node::new(&bench.lineate, &place(server::STORE), &place("tls.log"));
+    node.command.env("LINEATE_RESP", "127.0.0.1:0");
+    node.command.arg("--tls-cert").arg(&certificate).arg("--tls-key").arg(&key);
+    let mut serving = node.start()?;
+    // After a start, it reads its rows into memory.
+    server::settle(serving.process.id()).await?;
+    let asked = [
+        (serving.process.id(), serving.resp_address()?),
+        (redis.serving.process.id(), redis.listen_with_tls(&certificate, &key).await?),
+    ];
+    let authority = place("certs/authority.pem");
+    over_resp(bench, section, &asked, Some(authority.as_path())).await
+}
+
+fn marked(text: String, client_limits: bool) -> String {
+    if client_limits { format!("{text} {CLIENT_LIMITS}") } else { text }
 }
 
 async fn over_grpc(bench: &Bench, server: &Server) -> Result<Table> {
@@ -112,7 +171,17 @@ async fn over_grpc(bench: &Bench, server: &Server) -> Result<Table> {
         format!("Sustained over gRPC, {} under way on {CONNECTIONS} connections", scale.lookup_concurrency);
     let mut table = Table::new(
         caption,
-        &["features", "entities", "of", "lookups/s", "Lineate is", "p50 ms", "p99 ms", "CPU us per lookup"],
+        &[
+            "features",
+            "entities",
+            "of",
+            "lookups/s",
+            "Lineate is",
+            "p50 ms",
+            "p99 ms",
+            "CPU us per lookup",
+            "of the client",
+        ],
     );
     let closed =
         Closed { concurrency: scale.lookup_concurrency, warm_up: scale.warm_up, time: scale.lookup_time };
@@ -134,86 +203,110 @@ async fn over_grpc(bench: &Bench, server: &Server) -> Result<Table> {
         let ours = measured.first().map_or(0.0, |lineate| lineate.per_second.median);
         for way in measured {
             let title = way.title();
-            let Measured { per_second, p50_ms, p99_ms, cpu_us, .. } = way;
+            let Measured { per_second, p50_ms, p99_ms, cpu_us, client_cpu_us, .. } = way;
+            let shown = |spread: Spread| marked(cell(spread), client_cpu_us.median > cpu_us.median);
             table.row([
                 whole(wide.features() as u64),
                 of_entities.clone(),
                 title,
-                cell(per_second),
+                shown(per_second),
                 ratio(ours, per_second.median),
-                cell(p50_ms),
-                cell(p99_ms),
+                shown(p50_ms),
+                shown(p99_ms),
                 figure(cpu_us.median),
+                figure(client_cpu_us.median),
             ]);
         }
     }
     Ok(table)
 }
 
-async fn over_resp(bench: &Bench, server: &Server, redis: &Redis) -> Result<(Table, Vec<Goal>)> {
-    let (scale, mut goals) = (&bench.scale, Vec::new());
+/// Adds a table and its goals. `asked` has the process and the address of Lineate, and of Redis. With an authority, they speak TLS.
+async fn over_resp(
+    bench: &Bench,
+    section: &mut Section,
+    asked: &[(u32, String); 2],
+    authority: Option<&Path>,
+) -> Result<()> {
+    let scale = &bench.scale;
+    let (commands, tls) =
+        if authority.is_some() { (TLS_COMMANDS.as_slice(), " with TLS") } else { (COMMANDS.as_slice(), "") };
     let mut table = Table::new(
-        format!("HMGET of `redis-benchmark`, {REDIS_CONNECTIONS} connections"),
-        &["fields", "at a time", "of", "lookups/s", "Lineate is", "p50 ms", "p99 ms", "CPU us per lookup"],
+        format!("HMGET{tls} of `redis-benchmark`, {REDIS_CONNECTIONS} connections"),
+        &[
+            "fields",
+            "at a time",
+            "of",
+            "lookups/s",
+            "Lineate is",
+            "p50 ms",
+            "p99 ms",
+            "CPU us per lookup",
+            "client busy",
+        ],
     );
-    let asked = [
-        ("Lineate", &server.serving.process, &server.resp),
-        ("Redis", &redis.serving.process, &redis.serving.address),
-    ];
-    for (wide, fields, pipeline, wanted) in COMMANDS {
-        tell(&format!("redis-benchmark, {fields} fields, {pipeline} at a time"));
+    for &(wide, fields, pipeline, wanted) in commands {
+        let what = format!("HMGET of {fields} fields{tls}, {pipeline} at a time");
+        tell(&what);
         let names = (0..fields).map(|field| format!("{}__{}", wide.name(), wide::name(field)));
         let key = format!("{}:__rand_int__", wide.name());
+        // Otherwise, connecting would be much of these short runs.
+        let times = if pipeline > 1 && fields < 50 { 4 } else { 1 };
         let load = Load {
-            commands: (scale.redis_commands / (fields as u64 / 50).max(1)).max(1_000),
+            commands: (scale.redis_commands * times / (fields as u64 / 50).max(1)).max(1_000),
             connections: REDIS_CONNECTIONS,
             pipeline,
             keys: wide.rows(scale.wide_rows),
             command: ["HMGET".to_owned(), key].into_iter().chain(names).collect(),
+            authority: authority.map(Path::to_owned),
         };
-        let mut runs: [Vec<(Answered, f64)>; 2] = [Vec::new(), Vec::new()];
+        let mut runs: [Vec<Run>; 2] = [Vec::new(), Vec::new()];
         for _ in 0..scale.runs {
             // Redis first.
-            for ((_, process, address), runs) in asked.iter().zip(&mut runs).rev() {
-                let cpu = CpuTime::watch(process.id())?;
-                let answered = redis_benchmark::run(address, &load).await?;
-                runs.push((answered, cpu.used_s()? * 1e6 / load.commands as f64));
+            for ((process_id, address), runs) in asked.iter().zip(&mut runs).rev() {
+                runs.push(ask(*process_id, address, &load).await?);
             }
         }
-        let spread = |runs: &[(Answered, f64)], figure: fn(&Answered) -> f64| {
-            Spread::of(runs.iter().map(|(answered, _)| figure(answered)))
-        };
-        let rates = runs.each_ref().map(|runs| spread(runs, |answered| answered.per_second));
-        let [ours, theirs] = rates;
+        let both = |figure: fn(&Run) -> f64| runs.each_ref().map(|runs| Spread::of(runs.iter().map(figure)));
+        let [ours, theirs] = both(|run| run.answered.per_second);
         if let Some(wanted) = wanted {
-            let what = format!("HMGET of {fields} fields, {pipeline} at a time");
-            let [our_p99_ms, their_p99_ms] =
-                runs.each_ref().map(|runs| spread(runs, |answered| answered.p99_ms));
-            goals.push(Goal::at_least(
-                wanted,
-                "x",
-                format!("{what}: lookups/s, times Redis"),
-                ours.over(theirs),
-            ));
-            let p99 =
-                Goal::at_most(1.0, "x", format!("{what}: p99, times Redis"), our_p99_ms.over(their_p99_ms));
+            let client_limits = both(|run| run.client_share).iter().any(|share| share.median >= BUSY_CLIENT);
+            let name = |figure: &str| marked(format!("{what}: {figure}, times Redis"), client_limits);
+            section.goals.push(Goal::at_least(wanted, "x", name("lookups/s"), ours.over(theirs)));
             // The goal for several commands at a time is about throughput alone.
-            goals.extend((pipeline == 1).then_some(p99));
+            if pipeline == 1 {
+                let [our_ms, their_ms] = both(|run| run.answered.p99_ms);
+                section.goals.push(Goal::at_most(1.0, "x", name("p99"), our_ms.over(their_ms)));
+            }
         }
-        for (((name, ..), runs), per_second) in asked.iter().zip(&runs).zip(rates) {
+        for (name, runs) in ["Lineate", "Redis"].into_iter().zip(&runs) {
+            let spread = |figure: fn(&Run) -> f64| Spread::of(runs.iter().map(figure));
+            let (per_second, busy) =
+                (spread(|run| run.answered.per_second), spread(|run| run.client_share).median);
+            let shown = |spread: Spread| marked(cell(spread), busy >= BUSY_CLIENT);
             table.row([
                 whole(fields as u64),
                 pipeline.to_string(),
-                (*name).to_owned(),
-                cell(per_second),
+                name.to_owned(),
+                shown(per_second),
                 ratio(ours.median, per_second.median),
-                cell(spread(runs, |answered| answered.p50_ms)),
-                cell(spread(runs, |answered| answered.p99_ms)),
-                figure(Spread::of(runs.iter().map(|(_, cpu_us)| *cpu_us)).median),
+                shown(spread(|run| run.answered.p50_ms)),
+                shown(spread(|run| run.answered.p99_ms)),
+                figure(spread(|run| run.cpu_us).median),
+                percent(busy),
             ]);
         }
     }
-    Ok((table, goals))
+    section.tables.push(table);
+    Ok(())
+}
+
+async fn ask(process_id: u32, address: &str, load: &Load) -> Result<Run> {
+    // No other child of this process ends meanwhile.
+    let (cpu, children_s, since) = (CpuTime::watch(process_id)?, CpuTime::of_children_s()?, Instant::now());
+    let answered = redis_benchmark::run(address, load).await?;
+    let client_share = (CpuTime::of_children_s()? - children_s) / since.elapsed().as_secs_f64();
+    Ok(Run { answered, cpu_us: cpu.used_s()? * 1e6 / load.commands as f64, client_share })
 }
 
 impl Shape {
