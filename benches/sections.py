@@ -176,7 +176,10 @@ def main() -> None:
     parser.add_argument("--scale", type=float, default=1, help="a share of the rows, to try it")
     parser.add_argument("--runs", type=int, default=3, help="how often figures are taken")
     asked = parser.parse_args()
-    print(json.dumps(asdict(measure(asked.workload, asked.scratch.resolve(), asked.scale, asked.runs))))
+    with os.fdopen(os.dup(sys.stdout.fileno()), "w") as answer:
+        # What children such as Maven print must not get into the JSON.
+        os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+        json.dump(asdict(measure(asked.workload, asked.scratch.resolve(), asked.scale, asked.runs)), answer)
 
 
 if __name__ == "__main__":

@@ -32,6 +32,8 @@ use crate::{
 const CONNECTIONS: usize = 16;
 /// Connections of `redis-benchmark`.
 const REDIS_CONNECTIONS: usize = 50;
+/// With TLS. It counts the time of their handshakes, which would favour Lineate if they were many.
+const TLS_CONNECTIONS: usize = 10;
 /// `redis-benchmark` has one thread. It limits a figure if it uses this share of a processor.
 const BUSY_CLIENT: f64 = 0.9;
 
@@ -229,10 +231,13 @@ async fn over_resp(
     authority: Option<&Path>,
 ) -> Result<()> {
     let scale = &bench.scale;
-    let (commands, tls) =
-        if authority.is_some() { (TLS_COMMANDS.as_slice(), " with TLS") } else { (COMMANDS.as_slice(), "") };
+    let (commands, connections, tls) = if authority.is_some() {
+        (TLS_COMMANDS.as_slice(), TLS_CONNECTIONS, " with TLS")
+    } else {
+        (COMMANDS.as_slice(), REDIS_CONNECTIONS, "")
+    };
     let mut table = Table::new(
-        format!("HMGET{tls} of `redis-benchmark`, {REDIS_CONNECTIONS} connections"),
+        format!("HMGET{tls} of `redis-benchmark`, {connections} connections"),
         &[
             "fields",
             "at a time",
@@ -251,10 +256,10 @@ async fn over_resp(
         let names = (0..fields).map(|field| format!("{}__{}", wide.name(), wide::name(field)));
         let key = format!("{}:__rand_int__", wide.name());
         // Otherwise, connecting would be much of these short runs.
-        let times = if pipeline > 1 && fields < 50 { 4 } else { 1 };
+        let times = if pipeline > 1 && fields < 50 { 6 } else { 1 };
         let load = Load {
             commands: (scale.redis_commands * times / (fields as u64 / 50).max(1)).max(1_000),
-            connections: REDIS_CONNECTIONS,
+            connections,
             pipeline,
             keys: wide.rows(scale.wide_rows),
             command: ["HMGET".to_owned(), key].into_iter().chain(names).collect(),
