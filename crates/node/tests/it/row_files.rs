@@ -252,6 +252,34 @@ async fn files_of_compacted_segments_hide_no_later_change() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn compacted_files_outlast_an_erasure_in_another_segment() {
+    for erases_first in [false, true] {
+        let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+        let node = open(directory.path(), SMALL_CACHE).await;
+        load_all(&node, &ids, 1).await;
+        let old = new_files(directory.path(), &[]).await;
+        load_all(&node, &ids, 2).await;
+        let written = new_files(directory.path(), &old).await;
+        load(&node, line("erased-id", 3)).await;
+        folded(&node).await;
+        for erases in [erases_first, !erases_first] {
+            match erases {
+                true => erase(&node, "erased-id").await,
+                false => compact(&node).await,
+            }
+            assert_eq!(values(&look(&node, &ids).await), vec![Some(2); ids.len()]);
+        }
+        eventually("the end of the erasure", || node.erasures().forgotten_index() > 0).await;
+        assert!(!files_have(directory.path(), "erased-id"));
+        // Outdated files are deleted before a load is merged.
+        load(&node, line("later-id", 4)).await;
+        folded(&node).await;
+        assert!(written.iter().filter(|file| file.exists()).count() >= RANGES - 2);
+        node.shutdown().await.expect("stops");
+    }
+}
+
 struct Disk(AtomicU64);
 
 impl DiskSpace for Disk {

@@ -52,6 +52,8 @@ pub(crate) struct RowFile {
     is_discarded: AtomicBool,
     /// The segments that compactions were found to have made of its sources alone.
     successors: RwLock<Vec<SegmentInfo>>,
+    /// What it stood for in the last manifest that it was compared with. So a removal from other segments does not end it.
+    latest: RwLock<Sources>,
 }
 
 /// What a file stands for.
@@ -81,7 +83,7 @@ pub(crate) struct Sources {
     /// The last erasure that had left out lost segments. After another one, a file can have erased rows that no segment can give.
     #[n(1)]
     placeholder: u64,
-    /// See [`last_removal`]. Files of earlier releases lack it, and end with a compaction.
+    /// See [`last_removal`]. Files of earlier releases lack it.
     #[n(2)]
     last_removal: Option<TimestampUs>,
 }
@@ -146,6 +148,7 @@ impl RowFile {
         }
         let (packer, is_discarded) = (basis.packer()?, AtomicBool::new(false));
         Ok(Self {
+            latest: RwLock::new(contents.sources.clone()),
             contents,
             basis,
             counts,
@@ -169,11 +172,17 @@ impl RowFile {
 
     /// Whether it can be used: all its segments or their successors are among `rows`, and nothing was wrong with it.
     pub(crate) fn is_current(&self, rows: &Rows) -> bool {
-        let Some(successors) = self.contents.sources.successors(rows) else { return false };
-        for info in successors {
-            if !self.stands_for(info) {
-                self.successors.write().push(info.clone());
-            }
+        let latest = self.latest.read();
+        let Some(successors) = latest.successors(rows) else { return false };
+        let history = latest.iter().next().and_then(|info| rows.history(info.history));
+        let changed = history
+            .filter(|history| !successors.is_empty() || latest.last_removal != Some(last_removal(history)));
+        drop(latest);
+        if let Some(history) = changed {
+            // Other threads that get here have locked the same rows, and find the same.
+            self.successors.write().extend(successors.into_iter().cloned());
+            let sources = Sources::of(Some(self), rows, history);
+            *self.latest.write() = sources;
         }
         !self.is_discarded.load(Ordering::SeqCst)
     }
