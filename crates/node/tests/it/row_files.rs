@@ -4,9 +4,11 @@ use std::{
     fs,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering},
+        mpsc,
     },
+    thread,
 };
 
 use lineate_node::{DiskSpace, Node};
@@ -278,6 +280,38 @@ async fn compacted_files_outlast_an_erasure_in_another_segment() {
         assert!(written.iter().filter(|file| file.exists()).count() >= RANGES - 2);
         node.shutdown().await.expect("stops");
     }
+}
+
+/// Holds up the first row file that replaces another one, until the sender is dropped.
+struct SlowDisk(PathBuf, Mutex<Option<mpsc::Receiver<()>>>);
+
+impl DiskSpace for SlowDisk {
+    fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
+        if thread::current().name() == Some("low-priority") && files(&self.0).len() > RANGES {
+            let held = self.1.lock().expect("locks").take();
+            assert!(held.is_none_or(|held| held.recv().is_err()));
+        }
+        Ok(1 << 40)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_does_not_wait_for_the_file_of_a_load() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let (holding, held) = mpsc::channel();
+    let disk = Arc::new(SlowDisk(directory.path().to_owned(), Mutex::new(Some(held))));
+    let node = open_on(directory.path(), SMALL_CACHE, limits::LOG_BYTES, disk.clone()).await.expect("opens");
+    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+    load_all(&node, &ids, 1).await;
+    let old = new_files(directory.path(), &[]).await;
+    load_all(&node, &ids, 2).await;
+    eventually("the next file", || disk.1.lock().expect("locks").is_none()).await;
+    let begun = files(directory.path()).into_iter().find(|file| !old.contains(file)).expect("is begun");
+    withdraw(&node, load_all(&node, &ids, 3).await).await;
+    drop(holding);
+    assert!(!new_files(directory.path(), &old).await.contains(&begun));
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(2); ids.len()]);
+    node.shutdown().await.expect("stops");
 }
 
 struct Disk(AtomicU64);

@@ -128,7 +128,7 @@ impl Online {
                 online.delete_files(held, pace);
                 let mut tables = online.hot().tables();
                 tables.retain(|table| table.coverage(|coverage| !coverage.needs_work(held)));
-                online.write_next_file(tables, held, pace, &stopping)
+                online.write_next_file(tables, held, pace, &|| false, &stopping)
             };
             if !tokio::task::spawn_blocking(step).await.unwrap_or(false) {
                 tokio::select! {
@@ -143,15 +143,16 @@ impl Online {
 
     /// Writes the files of the tables whose loads are not merged yet, as long as that can wait. Returns whether it still can.
     pub(super) fn write_files_first(&self, ranges: BucketRanges, stop: &CancellationToken) -> bool {
+        let is_urgent =
+            || !self.is_filled() || !self.hot().to_fill(ranges).iter().all(|table| can_wait(table, ranges));
         for _ in 0..FILES_FIRST {
             let tables = self.hot().to_fill(ranges);
-            if stop.is_cancelled() || !self.is_filled() || !tables.iter().all(|table| can_wait(table, ranges))
-            {
+            if stop.is_cancelled() || is_urgent() {
                 return false;
             }
             let Some(mut pace) = self.file_pace.try_lock_for(PAUSE) else { continue };
             self.delete_files(ranges, &mut pace);
-            if !self.write_next_file(tables, ranges, &mut pace, stop) {
+            if !self.write_next_file(tables, ranges, &mut pace, &is_urgent, stop) {
                 break;
             }
         }
@@ -219,12 +220,14 @@ impl Online {
         }
     }
 
-    /// Writes the file that some tables need most, if there is one, and time for it. Returns whether it tried.
+    /// Writes the file that some tables need most, if there is one, and time for it. Returns whether it tried. The file is given up
+    /// when `has_other_work` holds.
     fn write_next_file(
         &self,
         mut tables: Vec<Table>,
         ranges: BucketRanges,
         pace: &mut Pace,
+        has_other_work: &dyn Fn() -> bool,
         stop: &CancellationToken,
     ) -> bool {
         let (Some(files), start) = (&self.row_files, Instant::now()) else { return false };
@@ -250,11 +253,12 @@ impl Online {
             .find_map(|(table, range)| self.wanted_file(table, range, files.get((table.id(), range)), &now));
         let Some(wanted) = wanted else { return false };
         let id = (wanted.table.id(), wanted.contents.range);
-        if let Err(error) = self.write_file(files, &wanted, &now, stop) {
+        if let Err(error) = self.write_file(files, &wanted, &now, has_other_work, stop) {
             // Otherwise the next attempt has other sources.
             let is_same = wanted.contents.sources.are_in(&self.replica.rows());
             if is_same
                 && !stop.is_cancelled()
+                && !has_other_work()
                 && wanted.base.as_ref().is_none_or(|base| base.is_current(&self.replica.rows()))
             {
                 pace.failed.insert(id, Instant::now() + AFTER_FAILURE);

@@ -77,6 +77,7 @@ impl Online {
         files: &RowFiles,
         wanted: &Wanted,
         now: &Moment,
+        has_other_work: &dyn Fn() -> bool,
         stop: &CancellationToken,
     ) -> Result<()> {
         let Wanted { table, contents, base, withdrawn } = wanted;
@@ -158,6 +159,9 @@ impl Online {
                     in_steps(some, share.div_ceil(rows_at_once)).try_for_each(&mut write_step)
                 })??;
                 check_sources()?;
+                if has_other_work() {
+                    return Err("other work waits".into());
+                }
             }
             Ok(())
         })
