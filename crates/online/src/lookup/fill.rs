@@ -53,7 +53,7 @@ pub(super) struct Filling<'a> {
     /// The ranges whose keys are visited.
     pub(super) ranges: BucketRanges,
     /// All ranges of this node.
-    held: BucketRanges,
+    held: &'a HeldRanges,
     /// The clock of the last change.
     pub(super) clock: u64,
     /// Whether lookups go first. If the table lacks keys, they need the processor for their misses, and renew the active keys themselves.
@@ -74,6 +74,22 @@ pub(super) struct Filling<'a> {
 
 /// Follows which nodes hold which files; `None` if the store is not a cluster.
 type PlacementChanges = Option<watch::Receiver<Arc<Placement>>>;
+
+/// The ranges of this node. They only follow the placement when no table has work.
+pub(super) struct HeldRanges {
+    pub(super) ranges: BucketRanges,
+    /// Those that lookups and the task of the row files know.
+    announced: BucketRanges,
+    placement: PlacementChanges,
+}
+
+impl HeldRanges {
+    /// Whether a change of the members waits for the work on the tables.
+    pub(super) fn are_changing(&self) -> bool {
+        self.ranges != self.announced
+            || self.placement.as_ref().is_some_and(|placement| placement.has_changed().unwrap_or(false))
+    }
+}
 
 impl Online {
     /// Fills tables, keeps row files and drops expired events until the node stops.
@@ -109,7 +125,8 @@ impl Online {
             let mut tables = Vec::new();
             while let Some(table) = self.next_to_fill(&mut tables, ranges) {
                 let (online, filled, stopping) = (self.clone(), table.clone(), stop.clone());
-                let filling = tokio::task::spawn_blocking(move || online.fill(&filled, ranges, &stopping));
+                let held = HeldRanges { ranges, announced: *worked.borrow(), placement: placement.clone() };
+                let filling = tokio::task::spawn_blocking(move || online.fill(&filled, &held, &stopping));
                 let outcome = filling.await.map_err(Error::from).flatten();
                 if stop.is_cancelled() {
                     return;
@@ -164,7 +181,8 @@ impl Online {
     }
 
     /// Works off the next changes of a table, which is to have some ranges. Returns early if the node stops.
-    fn fill(&self, table: &Table, ranges: BucketRanges, stop: &CancellationToken) -> Result<()> {
+    fn fill(&self, table: &Table, held: &HeldRanges, stop: &CancellationToken) -> Result<()> {
+        let ranges = held.ranges;
         // No service reads it any more.
         if !self.hot().has(table) {
             return Ok(());
@@ -178,7 +196,7 @@ impl Online {
         let filling = Filling {
             table,
             ranges,
-            held: ranges,
+            held,
             clock: last.clock,
             yields: table.lacks_keys() && !table.coverage(|coverage| coverage.is_new()),
             is_paced: Cell::new(false),
@@ -627,4 +645,26 @@ async fn changed(placement: &mut PlacementChanges) {
         return;
     }
     pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_change_from_a_new_placement_until_they_are_announced() {
+        let among = |nodes: u64| Arc::new(Placement::new((1..=nodes).map(PeerId).collect(), 3));
+        let (members, mut placement) = watch::channel(among(4));
+        let held = |announced, placement| HeldRanges {
+            ranges: BucketRanges::ALL,
+            announced,
+            placement: Some(placement),
+        };
+        assert!(!held(BucketRanges::ALL, placement.clone()).are_changing());
+        members.send_replace(among(3));
+        assert!(held(BucketRanges::ALL, placement.clone()).are_changing());
+        placement.mark_unchanged();
+        assert!(held(BucketRanges::NONE, placement.clone()).are_changing());
+        assert!(!held(BucketRanges::ALL, placement).are_changing());
+    }
 }

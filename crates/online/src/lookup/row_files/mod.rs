@@ -17,7 +17,7 @@ use lineate_types::{BucketRange, BucketRanges, DurationUs, TimestampUs, Withdraw
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::Online;
+use super::{Online, fill::HeldRanges};
 use crate::{
     moment::Moment,
     row_files::{Basis, Contents, FileId, RowFile, RowFiles, Sources, UsableFiles},
@@ -142,9 +142,13 @@ impl Online {
     }
 
     /// Writes the files of the tables whose loads are not merged yet, as long as that can wait. Returns whether it still can.
-    pub(super) fn write_files_first(&self, ranges: BucketRanges, stop: &CancellationToken) -> bool {
-        let is_urgent =
-            || !self.is_filled() || !self.hot().to_fill(ranges).iter().all(|table| can_wait(table, ranges));
+    pub(super) fn write_files_first(&self, held: &HeldRanges, stop: &CancellationToken) -> bool {
+        let ranges = held.ranges;
+        let is_urgent = || {
+            !self.is_filled()
+                || held.are_changing()
+                || !self.hot().to_fill(ranges).iter().all(|table| can_wait(table, ranges))
+        };
         for _ in 0..FILES_FIRST {
             let tables = self.hot().to_fill(ranges);
             if stop.is_cancelled() || is_urgent() {
