@@ -444,8 +444,9 @@ impl Loading<'_> {
         let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
         let dates = dates.map(|dates| dates.skipping_repeats(sources.is_of_source));
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
-        // Dating corrections locks the rows, which a thread with a low priority must not do.
-        let (locks_rows, runtime) = (dates.is_some(), tokio::runtime::Handle::current());
+        // Without lookups, a low priority would only favour other programs. Dating corrections locks the rows, so it cannot have one.
+        let yields = dates.is_none() && replica.serves_lookups.load(std::sync::atomic::Ordering::Relaxed);
+        let runtime = tokio::runtime::Handle::current();
         let write = move || {
             // The pool with a low priority has no timers and no network.
             let _runtime = runtime.enter();
@@ -486,7 +487,7 @@ impl Loading<'_> {
                 copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
             Ok::<_, Error>(Segments { own, copies: copied.collect(), held, rows })
         };
-        let writing = if locks_rows { tokio::task::spawn_blocking(write) } else { spawn_low_priority(write) };
+        let writing = if yields { spawn_low_priority(write) } else { tokio::task::spawn_blocking(write) };
         let mut segments = writing.await??;
         if let Some(time) = event_time {
             let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;
