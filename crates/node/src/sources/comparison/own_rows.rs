@@ -9,7 +9,7 @@ use lineate_types::{Hash, HistoryId};
 use super::digests::RowDigest;
 use crate::{Error, Result};
 
-/// In format 2, the ordinals of a load begin here.
+/// In format 2, the ordinals of a load begin here. Rows with its commit time and lower ones were pushed.
 const FIRST_LOADED_ORDINAL: u64 = 1 << 62;
 
 /// The rows of the files whose names match some patterns. The default has none.
@@ -22,6 +22,7 @@ pub(super) struct OwnRows {
 
 struct LoadOfFiles {
     record: Hash,
+    first_ordinal: u64,
     /// Ascending. They are read when a row needs them, because a range of event times has rows of few loads.
     own_ordinals: OnceLock<Vec<Range<u64>>>,
 }
@@ -41,7 +42,9 @@ impl OwnRows {
         let meta = replica.meta();
         for history in histories {
             for (_, load) in meta.loads_of(history).filter(|(_, load)| load.filled_from.is_none()) {
-                let files = LoadOfFiles { record: load.record, own_ordinals: OnceLock::new() };
+                let is_of_format_2 = Some(load.commit_time) <= meta.ledger().upgraded_until();
+                let first_ordinal = if is_of_format_2 { FIRST_LOADED_ORDINAL } else { 0 };
+                let files = LoadOfFiles { record: load.record, first_ordinal, own_ordinals: OnceLock::new() };
                 own.loads.insert((history, load.commit_time.0), files);
             }
         }
@@ -57,9 +60,7 @@ impl OwnRows {
             let ranges = self.read_ordinals(replica, &load.record)?;
             load.own_ordinals.get_or_init(|| ranges)
         };
-        let ordinal = row.rank[2].cast_unsigned() % FIRST_LOADED_ORDINAL;
-        let position = ranges.partition_point(|range| range.end <= ordinal);
-        Ok(ranges.get(position).is_some_and(|range| range.contains(&ordinal)))
+        Ok(is_among(ranges, load.first_ordinal, row.rank[2].cast_unsigned()))
     }
 
     /// The rows of a load are numbered in the order of its files. A file whose name was erased matches no pattern.
@@ -88,5 +89,27 @@ impl OwnRows {
     fn matches(&self, name: &str) -> bool {
         let options = glob::MatchOptions { require_literal_separator: true, ..glob::MatchOptions::new() };
         self.patterns.iter().any(|pattern| pattern.matches_with(name, options))
+    }
+}
+
+/// Whether an ordinal is in one of some ascending ranges, which are counted from `first_ordinal`.
+fn is_among(ranges: &[Range<u64>], first_ordinal: u64, ordinal: u64) -> bool {
+    let Some(row) = ordinal.checked_sub(first_ordinal) else { return false };
+    let position = ranges.partition_point(|range| range.end <= row);
+    ranges.get(position).is_some_and(|range| range.contains(&row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_pushed_with_a_load_of_format_2_is_of_no_file() {
+        let ranges = [0..1, 1..1, 2..4];
+        for first in [0, FIRST_LOADED_ORDINAL] {
+            let own: Vec<u64> = (0..5).filter(|row| is_among(&ranges, first, first + row)).collect();
+            assert_eq!(own, [0, 2, 3]);
+        }
+        assert!(!is_among(&ranges, FIRST_LOADED_ORDINAL, 0));
     }
 }
