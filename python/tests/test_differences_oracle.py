@@ -115,6 +115,30 @@ def test_held_rows_do_not_shift_the_files_of_a_load(shared: lineate.Store, tmp_p
     check(shared, view, {(2, 1, 1): 2})
 
 
+def test_repeated_and_withdrawn_files_do_not_shift_the_others(shared: lineate.Store, tmp_path: Path) -> None:
+    view = define(shared, "shifted")
+    names = ("own_known", "bad", "own_a", "other", "own_b")
+    known, bad, *rest = (write(tmp_path / f"{name}.parquet", {(key, 1, 1): key}) for key, name in enumerate(names))
+    shared.ingest(view.name, known)
+    load = shared.ingest(view.name, [known, bad, rest[0], write(tmp_path / "empty.parquet", {}), *rest])
+    shared.withdraw(load, file=bad.name, yes=True)
+    publish(shared, view, tmp_path, {})
+    check(shared, view, {(3, 1, 1): 3})
+
+
+@pytest.mark.parametrize("created", [None, "created"])
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_pushed_correction_stays_after_a_fill_of_values(
+    shared: lineate.Store, tmp_path: Path, created: str | None, is_lost: bool
+) -> None:
+    view = define(shared, f"filled_{created}_{is_lost}".lower(), created_time=created)
+    publish(shared, view, tmp_path, {(0, 1, 1): 1, (1, 1, 1): 2})
+    shared.push(view.name, table({(0, 1, 1): 3}))
+    assert shared.fill(view.name, values=table({(0, 1, 1): 4, (1, 1, 1): 5}).drop_columns("created")) == 2
+    publish(shared, view, tmp_path, {} if is_lost else {(0, 1, 1): 1})
+    check(shared, view, {(0, 1, 1): 4})
+
+
 def test_a_writer_of_a_governed_project_takes_no_row_from_the_history(place: Lineate, tmp_path: Path) -> None:
     place.json("init")
     admin = place.json("access", "grant", "admin", "--role", "operate")["token"]

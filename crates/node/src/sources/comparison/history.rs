@@ -29,7 +29,7 @@ pub(super) struct HistoryRules {
     pub(super) dates_by_commit: bool,
     /// The commit times of fills and rewrites. Their rows count as what their originals were.
     pub(super) fills: BTreeSet<i64>,
-    /// Those of the rewrites alone.
+    /// Those of the rewrites and the fills of values. Both copy rows of their own history.
     pub(super) rewrites: BTreeSet<i64>,
     /// The rows that readers skip. They only tell where their copies are from.
     pub(super) hidden: Withdrawals,

@@ -297,7 +297,7 @@ fn note_fills(replica: &Replica, view: &ViewDefinition, rules: &mut HistoryRules
         for (_, load) in meta.loads_of(history) {
             let Some(from) = load.filled_from else { continue };
             rules.fills.insert(load.commit_time.0);
-            if hiding.contains(&load.commit_time) {
+            if hiding.contains(&load.commit_time) || load.fills_values() {
                 rules.rewrites.insert(load.commit_time.0);
             } else if let Some(origin) = meta.catalog().view_by_id(from.view)
                 && seen.insert(origin.history)
