@@ -128,6 +128,24 @@ def test_a_consumer_reads_shared_features_until_they_are_revoked(admin: Lineate)
     assert changes == ['share,"segment, tenure"', "unshare,tenure", "share,tenure"]
 
 
+def test_verifying_after_a_revocation_says_nothing_about_later_rows(admin: Lineate) -> None:
+    teams = Teams(admin, "verified")
+    teams.select("crm/profile.tenure")
+    consumer = teams.consumer()
+    with connected(consumer, teams.fraud) as store:
+        store.training_set(LABELS, "risk", name="train", time="time")
+
+    def report() -> dict:
+        found = consumer.json("verify", f"dataset:{teams.fraud}/train@v1")
+        return {field: value for field, value in found.items() if field not in ("head", "root", "size")}
+
+    before = report()
+    teams.unshare()
+    admin.write("later.csv", "id,at,tenure,segment,secret\n7,2024-01-02T00:00:00Z,13,8,98\n")
+    admin.json("ingest", teams.view, "later.csv")
+    assert report() == before
+
+
 def test_private_features_look_like_missing_ones(admin: Lineate) -> None:
     """`secret` and `sekret` are equally close to `segment`, so both get the same suggestion."""
     teams = Teams(admin, "private")

@@ -309,6 +309,20 @@ def test_the_server_knows_spellings_and_push_sources(tmp_path: Path, server: Any
     assert get(features=["v:x", "Scores:ts"]) == {"id": 1, "x": 1.0, "ts": NOW.timestamp()}
 
 
+def test_a_push_fails_if_one_view_of_its_source_refuses_it(tmp_path: Path, server: Any) -> None:
+    repository = Repository(tmp_path, server, "partly")
+    repository.define("w", y=Float64)
+
+    def push(x: Any, y: Any) -> int:
+        rows = {"id": [1], "x": [x], "y": [y], "ts": [NOW.isoformat()], "created": [NOW.isoformat()]}
+        body = {"push_source_name": "stream", "df": rows}
+        return requests.post(f"http://{server.address}/feast/partly/push", json=body, timeout=60).status_code
+
+    assert [push(1.0, "text"), push("text", 2.0), push(3.0, 4.0)] == [400, 400, 200]
+    found = repository.feast.get_online_features(["v:x", "w:y"], {"id": [1]}).to_dict()
+    assert (found["x"], found["y"]) == ([3.0], [4.0])
+
+
 def test_an_earlier_model_passes_its_gate_in_a_governed_project(tmp_path: Path, server: Any) -> None:
     repository = Repository(tmp_path, server, "governed")
     store = repository.store
