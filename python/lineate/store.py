@@ -583,7 +583,7 @@ class Store:
         """Lets a paused or stopped source go on at its position.
 
         With `accept_gap`, it goes on although rows are lost or read again, and this returns which. That needs the role
-        `operate`, and is recorded in the ledger. If the source runs, the fields that its doubt names become optional.
+        `operate`, and is recorded in the ledger. If the source runs, its missing fields become optional.
         """
         if not isinstance(accept_gap, bool):
             raise unexpected(accept_gap, "True or False for `accept_gap`")

@@ -116,13 +116,13 @@ class TrainingSetFacts:
     def hashes(self) -> dict[str, str]:
         """The hash of the values of each column. The same values have the same hash, however they are stored.
 
-        A training set in parts has none, because each part has its own.
+        A distributed training set has none, because each part has its own.
         """
         return {column.name: column.logical_hash for column in self._message.columns if not self._is_in_parts}
 
     @property
     def location(self) -> str | None:
-        """The directory with the files of a training set in parts, as `lineate.spark` makes it. None if the store has
+        """The directory with the files of a distributed set, as `lineate.spark` makes it. None if the store has
         the rows, or the location was erased."""
         return str(self._message.parts.location) or None
 
@@ -193,8 +193,8 @@ class TrainingSet(TrainingSetFacts, Rows):
     """A version of a training set. It never changes.
 
     Its rows are downloaded once, when they are first read, into a temporary file that is removed with this object.
-    Those of a set in parts come from its `location`, which needs the package `blake3`. Of these, `batches` copies only
-    one part at a time.
+    Those of a distributed set come from its `location`, which needs the package `blake3`.
+    Of these, `batches` copies only one part at a time.
     """
 
     def __init__(self, client: Client, message: Any) -> None:
@@ -333,7 +333,7 @@ class TrainingSet(TrainingSetFacts, Rows):
     def verify(self) -> VerifyReport:
         """Repeats the join from the stored history, and compares the hash of each column.
 
-        Of a set in parts, it sends one part after the other. `lineate.spark.verify` sends many at a time.
+        Of a distributed set, it sends one part after the other. `lineate.spark.verify` sends many at a time.
         """
         if self._is_in_parts:
             listed, connection = _parts.listing(self._client, self.name), self._client.connection

@@ -29,7 +29,7 @@ def read(spark: SparkSession, store: Store, node: Thing) -> DataFrame:
     """The rows of `view:NAME` or `dataset:NAME` as a data frame. It also takes a `View` or a `TrainingSet`.
 
     Of a view, these are all rows that are committed at this call, as in `Store.history`, however late the frame is
-    computed. A training set in parts is read from the files that were recorded, and a task fails if one was changed.
+    computed. A distributed set is read from the files that were recorded, and a task fails if one was changed.
     The view or the set becomes an input of the active run.
 
     A `uuid` and `json` become text, a `uint64` a decimal, a vector an array, and a `duration` its microseconds.

@@ -49,7 +49,7 @@ def training_set(
     complete_until: TimeLike | None = None,
     part_rows: int | None = None,
 ) -> TrainingSet:
-    """Makes a training set in parts: it has the values of `Store.training_set`, but its rows are Parquet files in the
+    """Makes a distributed training set with the values of `Store.training_set`. Its rows are Parquet files in the
     directory `output`, and the store keeps only their hashes and a sample. The order of the labels does not stay.
 
     `output` is a URL such as `s3://company/sets/fraud`, or a path that the driver and all executors share. These use

@@ -19,7 +19,7 @@ Examples:
   lineate evidence dataset:trips@v1 --output trips.zip --without-texts
 
 index.html in the archive shows what the node was made from and who approved it, and checks all proofs, without network. \
-verify.py checks them again. The texts can be personal data, and cannot be erased in archives that were given away.";
+verify.py checks them again. Its metadata can be personal data, and cannot be erased in archives that were given away.";
 pub(super) const NOT_SIGNED: &str =
     "  not signed: it does not prove which store made it; see `lineate ledger new-key --help`";
 

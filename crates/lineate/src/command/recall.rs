@@ -41,7 +41,7 @@ Without one, the corrected values also lack the right rows of the load.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// load:lN, b3:HEX of a seal or of its offsets, or view:[PROJECT/]NAME for all of its rows
+    /// load:lN, b3:HEX of a batch of pushed rows or of its offsets, or view:[PROJECT/]NAME for all of its rows
     #[arg(value_name = "NODE")]
     node: String,
     /// Only rows of the view that arrived after this time

@@ -17,9 +17,9 @@ Examples:
   lineate rehash daily
   lineate rehash shop/daily@v1
 
-An erasure replaces the hash of each load and seal that it takes rows from. Those of releases before 0.8 only removed it, so training \
-sets that read the other rows cannot be certified. This command hashes these rows as they are now. A certificate then says that they are \
-unchanged since this time, and that they were not compared with an earlier hash.";
+An erasure replaces the hash of each load and batch of pushed rows that it takes rows from. Those of releases before 0.8 \
+only removed it, so training sets that read the other rows cannot be certified. This command hashes these rows as they are now. \
+A certificate then says that they are unchanged since this time, and that they were not compared with an earlier hash.";
 
 /// Records hashes of the rows that earlier erasures left, so that training sets can be certified
 #[derive(Debug, Args)]

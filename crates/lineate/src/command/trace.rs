@@ -37,7 +37,7 @@ Formats: text, json, dot, prov-json, openlineage and cyclonedx. In text, a run i
 
 A node is KIND:[PROJECT/]NAME[@vN], where KIND is load, view, service, dataset, job, run, model, eval or deployment. \
 Without a version it is the newest one. Or: model:NAME@ALIAS; source:b3:HEX for a file, by its hash as `b3sum` prints \
-it; agent:NAME for a principal; b3:HEX for any record, by its id. Hashes can be shortened to 8 digits.";
+it; agent:NAME for a caller; b3:HEX for any record, by its id. Hashes can be shortened to 8 digits.";
 
 /// Bytes of a file that are hashed between two reports of the progress.
 const PART_BYTES: u64 = 1024 * 1024;
@@ -67,7 +67,7 @@ pub(crate) struct Arguments {
     /// Show the graph as of this time
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     at: Option<TimestampUs>,
-    /// Also show the principals
+    /// Also show the callers
     #[arg(long)]
     agents: bool,
     /// Give each load a line, also if a view has many

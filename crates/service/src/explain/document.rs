@@ -1,4 +1,4 @@
-//! An explanation, and its JSON (`docs/explain.md`).
+//! An explanation, and its JSON (`docs/reference/explain.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

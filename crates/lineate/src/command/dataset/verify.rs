@@ -17,7 +17,7 @@ use crate::{
 const EXAMPLES: &str = "\
 Examples:
   lineate dataset verify delays@v1
-  lineate dataset verify fraud@v3 --parts 5                    a random sample of a set in parts
+  lineate dataset verify fraud@v3 --parts 5                    a random sample of its parts
   lineate dataset verify fraud@v3 --location s3://old/fraud    all its parts, after a move
 
 A training set that Spark has made is in parts: Parquet files outside the store. This command reads them one at a time, with your \
@@ -33,10 +33,10 @@ pub(crate) struct Arguments {
     /// The training set: [project/]name[@vN]
     #[arg(value_name = "NAME[@vN]")]
     name: String,
-    /// For a set in parts: check only so many of them, chosen at random [default: all]
+    /// For a distributed set: check only so many parts, chosen at random [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     parts: Option<u32>,
-    /// For a set in parts: the directory or URL with its files [default: the recorded one]
+    /// For a distributed set: the directory or URL with its files [default: the recorded one]
     #[arg(long, value_name = "DIR")]
     location: Option<PathBuf>,
 }
