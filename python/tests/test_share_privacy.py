@@ -10,13 +10,18 @@ import urllib.request
 import zipfile
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
 
 import adbc_driver_flightsql.dbapi as adbc
 import grpc
 import lineate
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import redis
-from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf import any_pb2, descriptor_pool, json_format, message_factory
+from lineate import _parts, _pieces, _wire
 from program import ROOT, Server, serving
 from pyarrow import flight
 from two_teams import CONSUMER, KEYS, LABELS, PRIVATE, Teams, ingest, two_teams
@@ -25,6 +30,8 @@ pytestmark = [pytest.mark.filterwarnings("ignore::lineate.DataWarning"), pytest.
 
 # An error must not suggest the name that this one is close to.
 TYPO = "zqprivat_note"
+NOTE = f"{PRIVATE}_note"
+TARGETS = [f"{view}.{name}" for view in ("crm/profile", "profile") for name in (NOTE, TYPO)]
 LOG = "view:fraud/risk_predictions"
 OWN = ["service:fraud/risk", "dataset:fraud/risk_set", "model:fraud/risk", LOG]
 FOREIGN = ["view:crm/profile", "view:crm/contact", "view:crm/calls", "load:crm/l1"]
@@ -40,6 +47,8 @@ FILES = [f"project: fraud\nservices: [{{name: tried, features: [{one}]}}]" for o
 JOIN = "SELECT * FROM training_set((SELECT 101 AS id, now() AS event_timestamp), 'fraud.risk')"
 STATEMENTS = [JOIN, f"EXPLAIN ANALYZE {JOIN}", "SELECT * FROM crm.profile", f"SELECT {TYPO} FROM crm.profile__history"]
 STATEMENTS += ["SELECT * FROM information_schema.columns"]
+SHARE = ("access", "share", "crm/profile", "--with", "fraud", "--features", "tenure")
+FLIGHT_ERRORS = (OSError, pa.ArrowException, flight.FlightError)
 
 # The methods of `lineate.v1`, with their requests. At least one request of each must be answered.
 METHODS = {
@@ -63,6 +72,11 @@ METHODS = {
     "Lineage/Remove Lineage/RemoveWithProgress": [one | {"plan": True, "cascade": True} for one in NODES],
     "Models/Show": [{"model": "fraud/risk"}],
     "Reports/Report": PEOPLE,
+    "Serving/Lookup": [
+        {"service": service, "entities": {key: {"integers": KEYS}}, "with_receipt": True}
+        for service in ("fraud/risk", "model:fraud/risk@production", "crm/profile")
+        for key in ("id", TYPO)
+    ],
 }
 DENIED = {
     "Store/CountRows Store/Fill Store/Refresh Store/LinkDeltaTable RowHashes/Record": {"view": "crm/profile"},
@@ -77,6 +91,9 @@ PAGES = {
     "/node /lineage /lineage.csv /profile": NAMES,
     "/feature": [
         {"view": view, "name": name} for view in (LOG, *FOREIGN) for name in ("tenure", "contact_calls_3650d", TYPO)
+    ],
+    "/check": [
+        one | {"name": name} for one in PROJECTS for name in ("model:risk@production", "view:profile", *FOREIGN)
     ],
     "/differences": PAIRS,
     "/search /api/v1/search": [{"q": text} for text in ("zq", "profile")],
@@ -96,14 +113,17 @@ FORMS = {
 DOCUMENTS = {
     "/v1/lookup/fraud/risk": [{"entities": [{"id": key}]} for key in (101, "x")],
     "/v1/sql": [{"statement": text} for text in STATEMENTS],
-    "/feast/fraud/get-online-features": [
+    "/feast/fraud/get-online-features /get-online-features": [
         {"entities": {"id": KEYS}, **what}
-        for what in ({"feature_service": "borrowed"}, {"features": [f"crm/profile:{TYPO}"]})
+        for what in (
+            {"feature_service": "borrowed"},
+            *({"features": [f"{view}:{TYPO}"]} for view in ("crm/profile", "profile")),
+        )
     ],
 }
 BY_CLIENTS = """
 Datasets/Create Datasets/Preview Online/GetFeatures */DoAction */DoGet */GetFlightInfo */GetSchema */ListFlights
-CreatePreparedStatement ClosePreparedStatement
+CreatePreparedStatement ClosePreparedStatement */DoExchange create_dataset Online/GetFeaturesInPieces Parts/*
 """
 NOT_EXERCISED = {
     "it has no definitions or rows": """
@@ -123,10 +143,6 @@ NOT_EXERCISED = {
         /api/2.0/mlflow-artifacts/* /api/v1/column-lineage /api/v1/jobs/* /api/v1/lineage /api/v1/lineage/batch
         /api/v1/sources /api/v1/sources/* /api/v1/stats/*
     """,
-    "it is another encoding of a lookup, training set or check that is exercised": """
-        */DoExchange Online/GetFeaturesInPieces Serving/Lookup /get-online-features create_dataset Parts/Begin
-        Parts/Commit Parts/Join Parts/List Parts/Verify /check
-    """,
 }
 
 
@@ -136,6 +152,19 @@ def each(table: dict) -> dict:
 
 def assert_private(answer: object) -> None:
     assert not re.findall(f".{{0,200}}{PRIVATE}.{{0,80}}", str(answer))
+
+
+def assert_refusal_is_private(refusal: object, asked: object) -> None:
+    """It may repeat the name that the caller has sent."""
+    assert_private(str(refusal).replace(NOTE, "") if NOTE in str(asked) else refusal)
+
+
+def assert_shared(rows: pa.Table) -> None:
+    """The rows have the features of `risk` for all keys, and nothing private."""
+    found = rows.to_pydict()
+    features = {name: values for name, values in found.items() if name not in LABELS.column_names}
+    assert features == {"profile__tenure": [7] * 3, "contact__calls_3650d": [1] * 3, "own__tenure": [1] * 3}
+    assert_private((rows.schema.serialize().to_pybytes(), found))
 
 
 @pytest.fixture(scope="module")
@@ -148,6 +177,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 def teams(server: Server) -> Iterator[Teams]:
     with two_teams(server.directory, server.address) as found:
         found.store.apply("project: fraud\nmonitors: [{model: risk@production}]", quiet=True)
+        found.admin.json("default-project", "fraud")
         yield found
 
 
@@ -176,6 +206,22 @@ def fetch(request: urllib.request.Request, token: str) -> tuple[int, bytes]:
         with zipfile.ZipFile(io.BytesIO(content)) as archive:
             content = b"".join(map(archive.read, archive.namelist()))
     return answer.status, content
+
+
+def flight_options(teams: Teams) -> flight.FlightCallOptions:
+    return flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {teams.token}".encode())], timeout=60)
+
+
+def exchange(server: Server, teams: Teams, descriptor: flight.FlightDescriptor, rows: pa.Table) -> pa.Table:
+    with flight.connect(f"grpc://{server.address}") as client:
+        writer, reader = client.do_exchange(descriptor, flight_options(teams))
+        with writer:
+            writer.begin(rows.schema)
+            writer.write_table(rows)
+            writer.done_writing()
+            chunks = list(reader)
+    assert_private([bytes(chunk.app_metadata or b"") for chunk in chunks])
+    return pa.Table.from_batches([chunk.data for chunk in chunks])
 
 
 def test_every_route_is_exercised_or_has_a_reason() -> None:
@@ -274,6 +320,147 @@ def test_flight_and_sql_drivers(server: Server, teams: Teams) -> None:
             assert_private(cursor.fetch_arrow_table().to_pylist())
 
 
+def test_lookups_in_streams(server: Server, teams: Teams) -> None:
+    def exchanged(service: str, key: str) -> pa.Table:
+        return exchange(server, teams, flight.FlightDescriptor.for_path("service", service), pa.table({key: KEYS}))
+
+    def in_pieces(service: str, key: str) -> pa.Table:
+        columns = {"columns": [{"name": key, "integers": {"values": KEYS}}]}
+        request = _wire.GetFeaturesRequest(service=service, columns=columns).SerializeToString()
+        (piece,) = teams.store._client.connection.stream("Online.GetFeaturesInPieces", _pieces.cut(request))
+        assert_private(piece.data)
+        return pa.ipc.open_stream(_wire.GetFeaturesReply.FromString(piece.data).features).read_all()
+
+    for look_up in (exchanged, in_pieces):
+        assert_shared(look_up("fraud/risk", "id"))
+        for asked in (("fraud/risk", NOTE), ("fraud/risk", TYPO), ("crm/profile", "id")):
+            with pytest.raises((lineate.LineateError, *FLIGHT_ERRORS), match="missing|key|role") as refusal:
+                look_up(*asked)
+            assert_refusal_is_private(refusal.value, asked)
+
+
+def test_the_offline_store_of_feast(server: Server, teams: Teams) -> None:
+    def ask(command: dict) -> dict:
+        rows = pa.table({"key": [0]}) if "entity_df_sql" in command else LABELS
+        return exchange(server, teams, flight.FlightDescriptor.for_command(json.dumps(command)), rows).to_pydict()
+
+    def describe(source: str) -> dict:
+        api = "get_table_column_names_and_types_from_data_source"
+        return {"api": api, "data_source_proto": json.dumps({"name": source})}
+
+    join = {"api": "get_historical_features", "project": "fraud", "feature_refs": ["profile:tenure"]}
+    pull = {"data_source_name": "profile", "join_key_columns": ["id"], "timestamp_field": "at"}
+    pulls = [pull | {"api": f"pull_{which}_from_table_or_query"} for which in ("all", "latest")]
+    # Feast's names have no project, so `profile` is the consumer's own view.
+    for command in (join, *(one | {"feature_name_columns": ["tenure"]} for one in pulls)):
+        assert ask(command)["tenure"] == [1] * 3
+    assert ask(describe("profile"))["name"] == ["id", "at", "tenure"]
+
+    refused = [describe("calls"), describe("crm/profile"), join | {"entity_df_sql": "SELECT * FROM crm.profile"}]
+    refused += [one | {"feature_name_columns": [name]} for one in pulls for name in (NOTE, TYPO)]
+    for project in ("fraud", "crm"):
+        refused += [join | {"project": project, "feature_refs": [one.replace(".", ":")]} for one in TARGETS]
+    for command in refused:
+        with pytest.raises(FLIGHT_ERRORS, match="not found|invalid argument|role") as refusal:
+            ask(command)
+        assert_refusal_is_private(refusal.value, command)
+
+
+@pytest.mark.parametrize("project", ["crm", "fraud"])
+def test_the_default_project_opens_no_view_to_feast(
+    server: Server, teams: Teams, project: str, request: pytest.FixtureRequest
+) -> None:
+    request.addfinalizer(lambda: teams.admin.json("default-project", "fraud"))
+    teams.admin.json("default-project", project)
+    url, as_json = f"http://{server.address}/get-online-features", {"content-type": "application/json"}
+    for feature in TARGETS:
+        body = json.dumps({"entities": {"id": KEYS}, "features": [feature.replace(".", ":")]}).encode()
+        status, answer = fetch(urllib.request.Request(url, body, as_json), teams.token)
+        assert status in (400, 403, 404)
+        assert_refusal_is_private(answer, feature)
+
+
+def test_a_training_set_over_flight(server: Server, teams: Teams) -> None:
+    def create(**fields: Any) -> bytes:
+        with flight.connect(f"grpc://{server.address}") as client:
+            writer, reader = client.do_put(flight.FlightDescriptor.for_path("spine"), LABELS.schema, options)
+            with writer:
+                writer.write_table(LABELS)
+                writer.done_writing()
+                upload = _wire.UploadReply.FromString(reader.read().to_pybytes()).upload_id
+            body = any_pb2.Any()
+            body.Pack(
+                _wire.CreateDatasetRequest(name="fraud/flown", service="fraud/risk", spine_upload_id=upload, **fields)
+            )
+            (result,) = client.do_action(flight.Action("create_dataset", body.SerializeToString()), options)
+            return result.body.to_pybytes()
+
+    options = flight_options(teams)
+    assert_private(create())
+    assert_shared(teams.store.dataset("flown").to_arrow())
+    for feature in TARGETS:
+        with pytest.raises(FLIGHT_ERRORS, match="not found|invalid argument|role") as refusal:
+            create(targets=[{"name": "later", "feature": feature, "after_us": 1_000_000}])
+        assert_refusal_is_private(refusal.value, feature)
+
+
+def test_a_training_set_in_parts(teams: Teams, tmp_path: Path) -> None:
+    store, connection = teams.store, teams.store._client.connection
+    with _parts.begin(store, LABELS.schema, "risk", name="parts", output=tmp_path) as making:
+        written = list(making.job.join(connection, LABELS.to_batches()))
+        made = making.commit(written)
+    (part,) = tmp_path.glob("*.parquet")
+    assert_shared(pq.read_table(part))
+    listed = connection.read("Parts.List", _wire.ShowDatasetRequest(dataset="fraud/parts"))
+    request = _wire.VerifyPartRequest(dataset="fraud/parts", content=part.read_bytes()).SerializeToString()
+    verified = list(connection.stream("Parts.Verify", _pieces.cut(request)))
+    assert verified[-1].report.verified
+    assert_private((making.job.ticket, written, made, listed, verified))
+    assert_private([path.read_bytes() for path in tmp_path.iterdir()])
+    for feature in TARGETS:
+        with pytest.raises(lineate.LineateError) as refusal:
+            targets = {"later": lineate.Target(feature, "1d")}
+            _parts.begin(store, LABELS.schema, "risk", output=tmp_path / "refused", targets=targets)
+        assert_refusal_is_private(refusal.value, feature)
+
+
+def test_revoking_stops_a_training_set_in_parts(teams: Teams, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    connection = teams.store._client.connection
+    request.addfinalizer(lambda: teams.owner.json(*SHARE))
+    with _parts.begin(teams.store, LABELS.schema, "risk", output=tmp_path) as making:
+        written = list(making.job.join(connection, LABELS.to_batches()))
+        teams.unshare()
+        with pytest.raises(lineate.LineateError, match="no longer shares"):
+            list(making.job.join(connection, LABELS.to_batches()))
+        with pytest.raises(lineate.LineateError, match="no longer shares"):
+            making.commit(written)
+
+
+def test_lookups_that_read_the_disk(tmp_path: Path) -> None:
+    with serving(tmp_path, LINEATE_CACHE_BYTES="4KiB") as server, two_teams(tmp_path, server.address) as teams:
+
+        def misses() -> int:
+            page = fetch(urllib.request.Request(f"http://{server.address}/metrics"), teams.admin.target[-1])[1]
+            return int(re.findall(rb"^lineate_cache_misses_total (\d+)", page, re.M)[0])
+
+        keys = list(range(1000, 1500))
+        rows = f"id,at,tenure,{NOTE}\n" + "".join(f"{key},2024-01-01T00:00:00Z,{-key},{PRIVATE}\n" for key in keys)
+        teams.owner.json("ingest", "crm/profile", teams.owner.write("many.csv", rows))
+        with lineate.connect(server.address, token=teams.owner.target[-1], project="crm") as owner:
+            owner.apply(f"project: crm\nservices: [{{name: borrowed, features: [profile.{NOTE}]}}]", quiet=True)
+            # Each team reads after the other has filled the cache through a service of the same name.
+            for _ in range(2):
+                assert owner.get("borrowed", {"id": keys}).to_arrow()[f"profile__{NOTE}"].to_pylist() == [
+                    PRIVATE
+                ] * len(keys)
+                before = misses()
+                found = teams.store.get("borrowed", {"id": keys}).to_arrow().to_pydict()
+                assert misses() > before
+                assert found["profile__tenure"] == [-key for key in keys]
+                assert_private(found)
+                assert_shared(teams.store.get("risk", {"id": KEYS}).to_arrow())
+
+
 def test_resp(server: Server, teams: Teams) -> None:
     host, port = server.resp.rsplit(":", 1)
     with redis.Redis(host, int(port), password=teams.token) as client:
@@ -324,7 +511,7 @@ def test_revoking_reaches_open_connections_and_the_skew_monitor(
 ) -> None:
     def feast() -> tuple[int, bytes]:
         path = "/feast/fraud/get-online-features"
-        body, as_json = json.dumps(DOCUMENTS[path][0]).encode(), {"content-type": "application/json"}
+        body, as_json = json.dumps(each(DOCUMENTS)[path][0]).encode(), {"content-type": "application/json"}
         return fetch(urllib.request.Request(f"http://{server.address}{path}", body, as_json), teams.token)
 
     def skew() -> str:
@@ -335,9 +522,8 @@ def test_revoking_reaches_open_connections_and_the_skew_monitor(
     teams.store.apply("project: fraud\nmonitors: [{model: risk@production, max_skew: 0}]", quiet=True)
     assert feast()[0] == 200 and revoked not in skew()
     host, port = server.resp.rsplit(":", 1)
-    options = flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {teams.token}".encode())], timeout=60)
-    share = ("access", "share", "crm/profile", "--with", "fraud", "--features", "tenure")
-    request.addfinalizer(lambda: teams.owner.json(*share))
+    options = flight_options(teams)
+    request.addfinalizer(lambda: teams.owner.json(*SHARE))
     with (
         redis.Redis(host, int(port), password=teams.token) as resp,
         flight.connect(f"grpc://{server.address}") as client,
