@@ -313,12 +313,15 @@ def test_a_push_fails_if_one_view_of_its_source_refuses_it(tmp_path: Path, serve
     repository = Repository(tmp_path, server, "partly")
     repository.define("w", y=Float64)
 
-    def push(x: Any, y: Any) -> int:
+    def push(x: Any, y: Any) -> requests.Response:
         rows = {"id": [1], "x": [x], "y": [y], "ts": [NOW.isoformat()], "created": [NOW.isoformat()]}
         body = {"push_source_name": "stream", "df": rows}
-        return requests.post(f"http://{server.address}/feast/partly/push", json=body, timeout=60).status_code
+        return requests.post(f"http://{server.address}/feast/partly/push", json=body, timeout=60)
 
-    assert [push(1.0, "text"), push("text", 2.0), push(3.0, 4.0)] == [400, 400, 200]
+    answers = [push(1.0, "text"), push("text", 2.0), push(3.0, 4.0)]
+    assert [answer.status_code for answer in answers] == [400, 400, 200]
+    assert "the rows were written to `v`, but the push stopped at `w`: " in answers[0].text
+    assert "were written" not in answers[1].text
     found = repository.feast.get_online_features(["v:x", "w:y"], {"id": [1]}).to_dict()
     assert (found["x"], found["y"]) == ([3.0], [4.0])
 

@@ -7,6 +7,7 @@ use axum::{
     body::Body,
     extract::Path,
     http::{HeaderMap, StatusCode},
+    response::{IntoResponse, Response},
 };
 use lineate_intake::{Intake, TYPED_LINE};
 use lineate_node::{InputRows, RequestMemory, api::Reading};
@@ -50,17 +51,27 @@ pub(super) async fn write(
     path: Option<Path<String>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, HttpError> {
+) -> Result<Response, HttpError> {
     let app = app.for_writing()?;
     // Its columns stay text, and are counted one by one.
     let sent: Sent = read(&headers, body, |_| Ok(())).await?;
     let project = catalog::project(&app, project(path))?;
     let views = sent.views(&app, &project).await?;
     let df = Arc::new(sent.df);
+    let mut written: Vec<String> = Vec::new();
     for view in views {
-        push(&app, &project, view, df.clone()).await?;
+        match push(&app, &project, view.clone(), df.clone()).await {
+            Ok(()) => written.push(format!("`{view}`")),
+            Err(error) if written.is_empty() => return Err(HttpError(error)),
+            Err(error) => {
+                let written = written.join(", ");
+                let why =
+                    format!("the rows were written to {written}, but the push stopped at `{view}`: {error}");
+                return Ok((HttpError(error).into_response().status(), why).into_response());
+            }
+        }
     }
-    Ok(StatusCode::OK)
+    Ok(StatusCode::OK.into_response())
 }
 
 impl Sent {
