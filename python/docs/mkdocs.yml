@@ -11,6 +11,7 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
 extra_css: [assets/manual.css]
+extra_javascript: [assets/search.js]
 extra: {polyfills: [assets/iframe-worker.js]}
 plugins: [search, offline]
 markdown_extensions:
