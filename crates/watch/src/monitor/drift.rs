@@ -208,12 +208,17 @@ fn coverage_caveats(
     of_other_sets: &BTreeSet<String>,
 ) -> Vec<String> {
     let grouped = columns.iter().filter(|column| column.is_compared_in_groups());
+    let unreachable = columns.iter().filter(|column| column.has_unreachable_limit());
     let skipped = columns.iter().filter(|column| column.why_not_compared().is_some());
     let skipped = skipped.map(|column| &column.feature).chain(ignored);
     [
         (
             "rare values are compared only in groups, so lost ones can be missed",
             listed(grouped.map(|column| &column.feature.name)),
+        ),
+        (
+            "a learned limit is too high to fail, so state one in `limits`",
+            listed(unreachable.map(|column| &column.feature.name)),
         ),
         ("not compared", listed(skipped.map(|feature| &feature.name))),
         ("not in the largest training set, so not compared", listed(of_other_sets)),
@@ -229,6 +234,7 @@ fn remark(column: &ServedColumn) -> String {
     let has_trend = column.feature.aspects.iter().any(|(_, reference)| reference.has_trend());
     match column.why_not_compared() {
         Some(why) => format!("not compared: {why}"),
+        None if column.has_unreachable_limit() => "a learned limit is too high to fail".to_owned(),
         None if has_trend && column.stated.is_none() => {
             "its limits follow its trend in the training set".to_owned()
         }

@@ -95,6 +95,20 @@ impl ServedColumn {
         self.feature.aspects.last()?.1.why_not_compared(self.stated)
     }
 
+    /// Whether it has learned a limit that no distance, or no share of missing values, can exceed.
+    pub(super) fn has_unreachable_limit(&self) -> bool {
+        let mut aspects = self.feature.aspects.iter().zip(&self.tallies);
+        self.stated.is_none()
+            && aspects.any(|((_, reference), tally)| {
+                let measures = reference.measures(tally, None);
+                ["distance", "missing"].into_iter().any(|statistic| {
+                    // A trend has two distances, and either can fail.
+                    let named = measures.iter().filter(|measure| measure.statistic == statistic);
+                    named.map(|measure| measure.limit).reduce(f64::min).is_some_and(|limit| limit >= 1.0)
+                })
+            })
+    }
+
     /// Whether it is compared, but many of its rare values only in groups.
     pub(super) fn is_compared_in_groups(&self) -> bool {
         let mut aspects = self.feature.aspects.iter().zip(&self.tallies);
