@@ -200,6 +200,26 @@ def test_a_feature_that_only_a_smaller_training_set_has_is_named(shared):
     assert result.detail.endswith("; not in the largest training set, so not compared: due, pair__b, tip")
 
 
+def test_a_learned_limit_that_cannot_fail_is_named(shared):
+    """The training set has one day that is unlike all others."""
+    view, chance = lineate.View("sky", USER, {"storm": "float64", "calm": "float64"}), np.random.default_rng(3)
+    shared.apply(lineate.Service("skies", [view]), quiet=True)
+    days = [
+        keys(number) | {"storm": chance.normal(100 * (number == 9), 1, ROWS), "calm": chance.normal(size=ROWS)}
+        for number in range(TRAINED_DAYS + 1)
+    ]
+    shared.ingest(view, pa.concat_tables(map(pa.table, days)))
+    labels = pa.concat_tables(pa.table(keys(number)) for number in range(TRAINED_DAYS))
+    log = watch(shared, "skies", shared.training_set(labels, "skies", mode="event"))
+    serve(shared, log, "skies", keys(TRAINED_DAYS)["id"], at=day(TRAINED_DAYS), mode="event")
+    log.close()
+
+    result = judged(shared, "skies", day(TRAINED_DAYS + 1))
+    assert result.detail.endswith("too high to fail, so state one in `limits`: sky__storm")
+    shared.apply("project: main\nmonitors: [{model: skies@production, limits: {sky__storm: 0.5}}]", quiet=True)
+    assert "too high" not in judged(shared, "skies", day(TRAINED_DAYS + 1)).detail
+
+
 def test_each_kind_of_harm_fails_its_column(store):
     found = failed(judged(store, "wide", day(32)))
     assert found.keys() == {f"v__{name}" for name in TYPES} - {"v__month", "v__seen_at"}
