@@ -68,9 +68,8 @@ def run(scratch: Path, scale: float, runs: int) -> Section:
         section.table(f"50 features of {of_whom}", ["client", "values/s", "Lineate is", "p50 ms", "p99 ms"], rows)
         of_feast = rates["lineate"].over(rates["feast"])
         section.at_least(20, "x", f"values/s of `Store.get` for {of_whom}, times Feast", of_feast)
-        if count > 1:
-            of_redis = p99s["lineate"].over(p99s["redis"])
-            section.at_most(1, "x", f"p99 of `Store.get` for {of_whom}, times redis-py", of_redis)
+        of_redis = p99s["lineate"].over(p99s["redis"])
+        section.at_most(1, "x", f"p99 of `Store.get` for {of_whom}, times redis-py", of_redis)
     compare_tls(section, scratch, files, runs)
     return section
 

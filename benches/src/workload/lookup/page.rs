@@ -66,7 +66,10 @@ fn goals(Taken { shape, most, .. }: &Taken) -> Vec<Goal> {
     let sustained = |name| figure_of(most, name, |way| way.per_second);
     let [of_echo, of_redis] = ["echo", "Redis"].map(|name| sustained("Lineate").over(sustained(name)));
     match shape.entities {
-        1 => vec![Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo)],
+        1 => vec![
+            Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo),
+            Goal::at_least(1.0, "x", "lookups/s of one entity over gRPC, times Redis", of_redis),
+        ],
         100 => vec![
             Goal::at_least(0.85, "x", "lookups/s of 100 entities over gRPC, times an echo", of_echo),
             Goal::at_least(5.0, "x", "lookups/s of 100 entities over gRPC, times Redis", of_redis),

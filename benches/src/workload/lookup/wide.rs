@@ -58,17 +58,17 @@ const SHAPES: [Shape; 7] = [
 
 /// What `redis-benchmark` asks: the kind of row, how many of its fields, and how many commands at a time. Then how many times as many as
 /// Redis Lineate should answer.
-type Hmget = (Wide, usize, usize, Option<f64>);
+type Hmget = (Wide, usize, usize, f64);
 
-const TLS_COMMANDS: [Hmget; 2] = [(Wide::Fifty, 20, 1, Some(1.0)), (Wide::Fifty, 20, 16, Some(2.0))];
+const TLS_COMMANDS: [Hmget; 2] = [(Wide::Fifty, 20, 1, 1.0), (Wide::Fifty, 20, 16, 2.0)];
 const COMMANDS: [Hmget; 7] = [
-    (Wide::Fifty, 5, 1, Some(1.0)),
-    (Wide::Fifty, 20, 1, Some(1.0)),
-    (Wide::Fifty, 20, 16, Some(2.0)),
-    (Wide::Fifty, 50, 1, Some(1.5)),
-    (Wide::Fifty, 50, 16, Some(4.0)),
-    (Wide::Thousand, 1_000, 1, None),
-    (Wide::Vector, 1, 1, None),
+    (Wide::Fifty, 5, 1, 1.0),
+    (Wide::Fifty, 20, 1, 1.0),
+    (Wide::Fifty, 20, 16, 2.0),
+    (Wide::Fifty, 50, 1, 1.5),
+    (Wide::Fifty, 50, 16, 4.0),
+    (Wide::Thousand, 1_000, 1, 1.0),
+    (Wide::Vector, 1, 1, 1.0),
 ];
 
 /// One run of `redis-benchmark`.
@@ -251,7 +251,12 @@ async fn over_resp(
         ],
     );
     for &(wide, fields, pipeline, wanted) in commands {
-        let what = format!("HMGET of {fields} fields{tls}, {pipeline} at a time");
+        let values = if wide == Wide::Vector {
+            "a vector".to_owned()
+        } else {
+            format!("{} fields", whole(fields as u64))
+        };
+        let what = format!("HMGET of {values}{tls}, {pipeline} at a time");
         tell(&what);
         let names = (0..fields).map(|field| format!("{}__{}", wide.name(), wide::name(field)));
         let key = format!("{}:__rand_int__", wide.name());
@@ -274,15 +279,13 @@ async fn over_resp(
         }
         let both = |figure: fn(&Run) -> f64| runs.each_ref().map(|runs| Spread::of(runs.iter().map(figure)));
         let [ours, theirs] = both(|run| run.answered.per_second);
-        if let Some(wanted) = wanted {
-            let client_limits = both(|run| run.client_share).iter().any(|share| share.median >= BUSY_CLIENT);
-            let name = |figure: &str| marked(format!("{what}: {figure}, times Redis"), client_limits);
-            section.goals.push(Goal::at_least(wanted, "x", name("lookups/s"), ours.over(theirs)));
-            // The goal for several commands at a time is about throughput alone.
-            if pipeline == 1 {
-                let [our_ms, their_ms] = both(|run| run.answered.p99_ms);
-                section.goals.push(Goal::at_most(1.0, "x", name("p99"), our_ms.over(their_ms)));
-            }
+        let client_limits = both(|run| run.client_share).iter().any(|share| share.median >= BUSY_CLIENT);
+        let name = |figure: &str| marked(format!("{what}: {figure}, times Redis"), client_limits);
+        section.goals.push(Goal::at_least(wanted, "x", name("lookups/s"), ours.over(theirs)));
+        // The goal for several commands at a time is about throughput alone.
+        if pipeline == 1 {
+            let [our_ms, their_ms] = both(|run| run.answered.p99_ms);
+            section.goals.push(Goal::at_most(1.0, "x", name("p99"), our_ms.over(their_ms)));
         }
         for (name, runs) in ["Lineate", "Redis"].into_iter().zip(&runs) {
             let spread = |figure: fn(&Run) -> f64| Spread::of(runs.iter().map(figure));

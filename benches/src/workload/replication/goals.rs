@@ -13,21 +13,19 @@ use crate::{
 /// The time after which the other nodes elect a leader, at least.
 const ELECTION_TIMEOUT_S: f64 = 1.0;
 
-/// At least as many writes as etcd, which take no longer, and twice as many reads.
+/// At least as many requests as etcd, which take no longer, and twice as many default reads.
 pub(super) fn of_requests(loads: &[Load]) -> impl Iterator<Item = Goal> {
     loads.iter().flat_map(|Load { request, clients, clusters }| {
         let [ours, etcd] = clusters.as_slice() else { return Vec::new() };
-        let what = format!("{} of {} clients", request.name(), whole(*clients as u64));
+        let plural = if *clients == 1 { "" } else { "s" };
+        let what = format!("{}, {} client{plural}", request.name(), whole(*clients as u64));
         let rate = ours.per_second.over(etcd.per_second);
         let p99 = ours.p99_ms.over(etcd.p99_ms);
-        match request {
-            Request::Write | Request::Batch => vec![
-                Goal::at_least(1.0, "x", format!("{what}: requests/s, times etcd"), rate),
-                Goal::at_most(1.0, "x", format!("{what}: p99, times etcd"), p99),
-            ],
-            Request::Read => vec![Goal::at_least(2.0, "x", format!("{what}: requests/s, times etcd"), rate)],
-            Request::OldRead => Vec::new(),
-        }
+        let wanted = if matches!(request, Request::Read) { 2.0 } else { 1.0 };
+        vec![
+            Goal::at_least(wanted, "x", format!("{what}: requests/s, times etcd"), rate),
+            Goal::at_most(1.0, "x", format!("{what}: p99, times etcd"), p99),
+        ]
     })
 }
 
