@@ -7,7 +7,7 @@ use crate::load::Spread;
 const WIDTH: f64 = 860.0;
 const PLOT_LEFT: f64 = 520.0;
 const PLOT_WIDTH: f64 = 320.0;
-const TOP: f64 = 70.0;
+const TOP: f64 = 100.0;
 const ROW_HEIGHT: f64 = 18.0;
 /// The axis has those of these that lie within it.
 const TICKS: [f64; 10] = [0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 100.0, 1_000.0];
@@ -45,7 +45,18 @@ pub fn chart(workloads: &[(String, Option<&Part>)]) -> String {
             "start",
             "How many times as good as its peer Lineate is. Dots are medians, and lines are ranges.",
         ),
-        text(10.0, 38.0, "start", "Grey: the range includes 1. The scale is logarithmic."),
+        text(
+            10.0,
+            38.0,
+            "start",
+            "Grey: the range includes 1. No line: one run. †: the client limits it. The scale is logarithmic.",
+        ),
+        text(
+            10.0,
+            56.0,
+            "start",
+            "Unless noted, Lineate has loaded its rows before a training set or a query.",
+        ),
         text(place(1.0) - 8.0, TOP - 26.0, "end", "← the peer is better"),
         text(place(1.0) + 8.0, TOP - 26.0, "start", "Lineate is better →"),
         format!(r#"<path d="M{:.1} {TOP}V{bottom}"/>"#, place(1.0)),

@@ -48,6 +48,8 @@ struct Taken {
     made: Vec<Made>,
     /// With a command instead of a running server.
     command_s: Vec<f64>,
+    /// The commands that loaded its store, once.
+    load_s: f64,
     decode_s: Vec<f64>,
     peers: BTreeMap<String, Vec<Answer>>,
     differences: Vec<String>,
@@ -87,6 +89,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         if job.name == "flights" {
             section.goals.extend(taken.speed(job.name, 2.0));
             section.goals.extend(taken.speed_of_command(job.name, 1.0));
+            section.goals.extend(taken.speed_with_loads(job.name));
         }
         section.tables.push(table(job, &taken)?);
         section.notes.extend(notes(job, &taken));
@@ -115,7 +118,12 @@ pub(super) async fn run_histories(
         }
         _ => String::new(),
     };
-    let goals = [taken.speed(name, wanted), taken.speed_of_command(name, wanted), taken.memory(name)];
+    let goals = [
+        taken.speed(name, wanted),
+        taken.speed_of_command(name, wanted),
+        taken.speed_with_loads(name),
+        taken.memory(name),
+    ];
     Ok(Section {
         title: format!("Training set {name}"),
         paragraphs: vec![format!("[Training sets](#training-sets) says what each row includes.{runs}")],
@@ -133,8 +141,8 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
     let server = bench.server(job).await?;
     server.ingest(job).await?;
     let store = by_command.then(|| Embedded::new(&bench.lineate, &bench.scratch, job)).transpose()?;
-    store.as_ref().map(|store| store.load(job)).transpose()?;
-    let (mut taken, mut scripts) = (Taken::default(), python::SCRIPTS.to_vec());
+    let load_s = store.as_ref().map(|store| store.load(job)).transpose()?.unwrap_or_default();
+    let (mut taken, mut scripts) = (Taken { load_s, ..Taken::default() }, python::SCRIPTS.to_vec());
     for run in 1..=runs {
         tell(&format!("training sets of {}, run {run}", job.name));
         if run == 1 || !is_long {
@@ -227,7 +235,7 @@ pub(super) fn reference(dataset: &Dataset) -> String {
     format!("{}@v{}", dataset.name, dataset.version)
 }
 
-/// Writes the set to one Parquet file.
+/// Writes the set to one Parquet file. Like the peers, and unlike a command, it does not sync the file.
 pub(super) async fn download(server: &Server, reference: &str, path: &Path) -> Result<()> {
     let mut output = File::create(path).map_err(Error::file(path))?;
     let mut file = server.client().download_dataset(reference).await?;
@@ -289,6 +297,15 @@ impl Taken {
         self.beside_peers(&name, wanted, Spread::of(self.command_s.iter().copied()))
     }
 
+    /// The same for a single join, which starts from the files as the peers do.
+    fn speed_with_loads(&self, name: &str) -> Option<Goal> {
+        self.beside_peers(&format!("{name} including its loads"), 1.0, self.with_loads_s())
+    }
+
+    fn with_loads_s(&self) -> Spread {
+        Spread::of(self.command_s.iter().map(|seconds| self.load_s + seconds))
+    }
+
     /// The fastest of the peers that agree with ours, and its seconds.
     fn fastest_peer(&self) -> Option<(&String, Spread)> {
         let agreeing = self.peers.iter().filter(|(engine, _)| !self.differences.contains(engine));
@@ -322,9 +339,9 @@ fn section() -> Section {
                 .into(),
             "**Lineate** includes: upload of the spine over the loopback device, storing it synced before matching, \
              the join at a snapshot with every tie decided, output in spine order, a logical hash of every column, \
-             output files written and synced, and the record in the ledger. Its histories were loaded before. \
-             *Download* writes the finished set to one Parquet file of the client. Instead, *pull* reads it over Arrow \
-             Flight. *One command* is a process that also opens and closes the store."
+             the store's files written and synced, and the record in the ledger. Its histories were loaded before. \
+             *Download* writes the finished set to one Parquet file of the client, which is not synced. Instead, *pull* reads \
+             it over Arrow Flight. *One command* is a process that also opens and closes the store, and syncs that file."
                 .into(),
             "**DuckDB** and **Polars** include: reading the same Parquet files, one ASOF JOIN or \
              join_asof per use of a view, and writing one Parquet file, not synced, rows in any order, nothing \
@@ -365,6 +382,7 @@ fn table(job: &Job, taken: &Taken) -> Result<Table> {
     row("- or pull instead", ours(|made| made.pull_s), None);
     if !taken.command_s.is_empty() {
         row("**Lineate**, one command", Spread::of(taken.command_s.iter().copied()), None);
+        row("- including its loads, which ran once", taken.with_loads_s(), None);
     }
     for (engine, answers) in &taken.peers {
         let spread = |figure: &dyn Fn(&Answer) -> f64| Spread::of(answers.iter().map(figure));
