@@ -36,7 +36,7 @@ pub struct Scale {
     pub cluster_nodes: Vec<u16>,
     /// How long a cluster gets no requests before its idle nodes are watched, and how long they are watched.
     pub idle_times: [Duration; 2],
-    /// Times the leader of a cluster is killed. That of a peer is killed a tenth as often.
+    /// Times the leader of a cluster is killed. That of a peer is killed half as often.
     pub leader_kills: u16,
     /// Views with a steady stream of rows, the rows of all of them in a second, and for how long they are sent.
     pub stream: (u64, u64, Duration),

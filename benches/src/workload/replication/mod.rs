@@ -96,7 +96,7 @@ pub(super) async fn run_outages(bench: &Bench) -> Result<Section> {
     let mut outages = vec![kill_leaders(bench, cluster, kills).await?];
     if bench.etcd.is_ok() {
         let cluster = Cluster::etcd(bench, directory.path()).await?;
-        outages.push(kill_leaders(bench, cluster, kills.div_ceil(10)).await?);
+        outages.push(kill_leaders(bench, cluster, kills.div_ceil(2)).await?);
     }
     Ok(page::outages(bench, &outages))
 }
