@@ -29,8 +29,9 @@ use crate::{
 
 /// The most runs of a long job.
 const MOST_LONG_RUNS: usize = 3;
-/// In a long job, a peer that takes so many times as long as the fastest one does not run again.
-const BEHIND: f64 = 1.1;
+/// In a long job, a peer that takes so many times as long as the fastest one does not run again. Runs of one peer can differ by
+/// almost as much, so a lower factor could drop the fastest.
+const FAR_BEHIND: f64 = 1.5;
 
 /// How a job is measured.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -112,7 +113,7 @@ pub(super) async fn run_histories(
     let runs = match method {
         Method::Long => {
             format!(
-                " Runs: {}, or one of the floor and of a peer that is a tenth behind the fastest.",
+                " Runs: {}, or one of the floor and of a peer that is far behind the fastest.",
                 taken.made.len()
             )
         }
@@ -182,7 +183,7 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
                 }
             }
             if let Some((_, fastest)) = taken.fastest_peer().filter(|_| is_long && run == 1) {
-                answered.retain(|(_, seconds)| *seconds < fastest.median * BEHIND);
+                answered.retain(|(_, seconds)| *seconds < fastest.median * FAR_BEHIND);
             }
             scripts = answered.into_iter().map(|(script, _)| script).collect();
         }
