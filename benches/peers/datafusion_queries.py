@@ -1,7 +1,9 @@
 """Statements about Parquet files, answered by DataFusion. Its rows must be those in the Parquet file beside each statement."""
 
 import argparse
+import math
 from decimal import Decimal
+from itertools import zip_longest
 from pathlib import Path
 
 import datafusion
@@ -32,21 +34,24 @@ def main() -> None:
 def _compare(name: str, answer: pa.Table, others: Path) -> None:
     """Rows with the same place in the order can be swapped."""
     theirs = _rows(pq.read_table(others)) if others.stat().st_size > 0 else []
-    if _rows(answer) != theirs:
-        raise SystemExit(f"{name}: the {answer.num_rows} rows of DataFusion are not those of the other {len(theirs)}")
+    for own, other in zip_longest(_rows(answer), theirs, fillvalue=()):
+        if len(own) != len(other) or not all(map(_is_same, own, other)):
+            raise SystemExit(f"{name}: DataFusion has the row {own}, and Lineate {other}")
 
 
-def _rows(table: pa.Table) -> list[tuple[str, ...]]:
-    return sorted(zip(*([_text(value) for value in column.to_pylist()] for column in table.columns), strict=True))
+def _rows(table: pa.Table) -> list[tuple[object, ...]]:
+    rows = zip(*(column.to_pylist() for column in table.columns), strict=True)
+    return sorted(rows, key=lambda row: [(value is None, value) for value in row])
 
 
-def _text(value: object) -> str:
-    match value:
-        case float():
-            return f"{value:.9g}"
-        case Decimal():
-            return f"{value.normalize():f}"
-    return str(value)
+def _is_same(own: object, other: object) -> bool:
+    """DataFusion cuts off averages and quotients of decimals, for which Lineate has more digits."""
+    if isinstance(own, Decimal) and isinstance(other, Decimal):
+        last_place = max(int(value.as_tuple().exponent) for value in (own, other))
+        return abs(own - other) < Decimal(10) ** last_place
+    if isinstance(own, float | Decimal) and isinstance(other, float | Decimal):
+        return math.isclose(own, other)
+    return own == other
 
 
 if __name__ == "__main__":
