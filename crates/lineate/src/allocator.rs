@@ -4,11 +4,7 @@
 //! was free for a second, and the system clears it before its next use. This takes longer than copying as many bytes. So free memory is kept
 //! for ten seconds: a short command returns none, and a server returns what it does not need.
 
-use std::{
-    alloc::{GlobalAlloc, Layout, System},
-    ffi::{c_int, c_long},
-    hint::black_box,
-};
+use std::ffi::{c_int, c_long};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -17,8 +13,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PURGE_DELAY: c_int = 15;
 /// How long free memory is kept, in milliseconds.
 const KEPT_MS: c_long = 10_000;
-/// Half of the free memory that a heap of glibc may keep. The whole is enough for the decoders of about 80 columns.
-const C_BLOCK: Layout = Layout::new::<[u8; 4 * 1024 * 1024]>();
 
 #[allow(unsafe_code, reason = "the crate `mimalloc` has no function for options")]
 // SAFETY: `mimalloc.h` declares both functions with these types, and `mi_option_t` is an enum. They take and return numbers, and ignore
@@ -32,21 +26,6 @@ unsafe extern "C" {
 /// Keeps free memory for longer, unless the environment variable `MIMALLOC_PURGE_DELAY` says how long.
 pub(crate) fn keep_free_memory() {
     mi_option_set_default(PURGE_DELAY, KEPT_MS);
-    keep_free_memory_of_c();
-}
-
-/// Libraries in C use the system's allocator, and glibc at first keeps only 128 KiB free. So the zstd decoders of each Parquet file would
-/// get new pages. Freeing a large block raises that limit to twice its size: see the dynamic `M_MMAP_THRESHOLD` in mallopt(3). A call of
-/// `mallopt` would override the user's settings, and keep the limit from adapting.
-#[allow(unsafe_code, reason = "the system's allocator has no safe functions")]
-fn keep_free_memory_of_c() {
-    // SAFETY: the layout is not empty. The block is never accessed, and is freed once, with its allocator and layout.
-    unsafe {
-        let block = black_box(System.alloc(C_BLOCK));
-        if !block.is_null() {
-            System.dealloc(block, C_BLOCK);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 use std::{
     collections::BTreeSet,
     io::{self, Write},
-    ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError,
@@ -26,10 +25,8 @@ use crate::{
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 256 * 1024;
-/// The blobs that are being written share this number of bytes. Each is synced after its share, while more is written.
-const UNSYNCED_BYTES: u64 = 16 * 1024 * 1024;
-/// The least and the greatest share of a blob.
-const SYNC_BYTES: RangeInclusive<u64> = 1024 * 1024..=4 * 1024 * 1024;
+/// The number of bytes after which a blob is synced while more is written.
+const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 /// The suffix of temporary files.
 const UNFINISHED: &str = ".blob.tmp";
 
@@ -45,8 +42,6 @@ struct Inner {
     directory: PathBuf,
     tmp_directory: PathBuf,
     next_tmp: AtomicU64,
-    /// The number of unfinished blobs.
-    writers: AtomicU64,
     /// The subdirectories that are known to exist durably.
     made: Mutex<BTreeSet<String>>,
     scratch: Arc<Scratch>,
@@ -80,7 +75,6 @@ impl DirBlobs {
             directory: directory.to_owned(),
             tmp_directory: tmp_directory.to_owned(),
             next_tmp: AtomicU64::new(0),
-            writers: AtomicU64::new(0),
             made: Mutex::default(),
             scratch: Arc::default(),
         };
@@ -122,7 +116,6 @@ impl BlobStore for DirBlobs {
     fn writer(&self) -> Result<Box<dyn BlobWriter>> {
         let (path, file) = self.inner.create_unfinished()?;
         let hasher = Hasher::new();
-        self.inner.writers.fetch_add(1, Ordering::Relaxed);
         Ok(Box::new(Writer {
             store: Arc::clone(&self.inner),
             path,
@@ -218,9 +211,7 @@ impl Writer {
     /// Begins a sync in the background, unless one is in progress or little was written since the last one.
     fn sync_ahead(&mut self) -> io::Result<()> {
         let is_syncing = self.syncing.as_ref().is_some_and(|syncing| !syncing.is_finished());
-        let share = UNSYNCED_BYTES / self.store.writers.load(Ordering::Relaxed).max(1);
-        if is_syncing || self.bytes - self.synced_bytes < share.clamp(*SYNC_BYTES.start(), *SYNC_BYTES.end())
-        {
+        if is_syncing || self.bytes - self.synced_bytes < SYNC_BYTES {
             return Ok(());
         }
         self.end_sync()?;
@@ -291,7 +282,6 @@ impl StagedBlob for Staged {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.store.writers.fetch_sub(1, Ordering::Relaxed);
         // The blob is complete, or discarded.
         let _ = self.end_sync();
         // After `persist`, the temporary file no longer exists. If this fails, the next `open` removes it.
