@@ -57,7 +57,10 @@ pub(super) async fn run(bench: &Bench, nodes: u16) -> Result<Section> {
     tell("a day, loading");
     let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
     for step in [Step::Morning, Step::Snapshot, Step::WrongLoad] {
-        Accounts(keys).write(step, &file_of(directory.path(), step))?;
+        let path = file_of(directory.path(), step);
+        Accounts(keys).write(step, &path)?;
+        // Otherwise the kernel would write the client's files to the nodes' disk half a minute later.
+        std::fs::File::open(&path).and_then(|file| file.sync_all()).map_err(Error::file(&path))?;
     }
     let mut operator = Operator::start(bench, directory.path(), nodes).await?;
     let traffic = Traffic::start(&operator.nodes.addresses(), Accounts(keys), per_second).await?;

@@ -200,6 +200,19 @@ async fn a_load_has_its_files_before_it_is_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_first_load_that_cannot_fit_has_its_files_before_it_is_merged() {
+    let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());
+    let node = open(directory.path(), SMALL_CACHE).await;
+    folded(&node).await;
+    load_all(&node, &ids, 1).await;
+    eventually("the merge", || node.lookups().cache_stats().folding == 0).await;
+    assert_eq!(files(directory.path()).len(), RANGES);
+    assert!(node.lookups().cache_stats().entries > 0, "the table still takes keys");
+    assert_eq!(values(&look(&node, &ids).await), vec![Some(1); ids.len()]);
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn files_outlast_compactions_of_their_segments() {
     for cache_bytes in [SMALL_CACHE, limits::CACHE_BYTES] {
         let (directory, ids) = (tempfile::tempdir().expect("a directory"), ids());

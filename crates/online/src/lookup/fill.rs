@@ -26,7 +26,9 @@ use crate::{
     row::{PackedRow, RowHeader},
     row_files::{Basis, RowFile, UsableFiles},
     skyline::{FOREVER, Skyline},
-    table::{Change, ChangeKind, EventTable, Floors, HotHistory, KEPT, Origin, Source, Table, ranges_of},
+    table::{
+        Change, ChangeKind, EventTable, Floors, HotHistory, HotRows, KEPT, Origin, Source, Table, ranges_of,
+    },
 };
 
 /// The approximate number of rows whose keys and times are read at a time.
@@ -270,9 +272,42 @@ impl Online {
         let changed = changes.iter().fold(BucketRanges::NONE, |all, change| all.with(change.ranges));
         let filling = Filling { ranges: filling.ranges.common(changed), ..filling };
         let sources: Vec<Source> = changes.iter().flat_map(|change| change.sources()).collect();
+        if let Table::Rows(history) = filling.table
+            && self.is_filled()
+            && self.cannot_fit(history, filling.ranges, &sources)
+        {
+            // So the row files are written at once, and not when the memory is full. The table still takes keys until then.
+            history.write().refuse(TimestampUs::MIN);
+        }
         self.visit_sources(&filling, &sources)?;
         filling.finish(|_| true);
         Ok(())
+    }
+
+    /// Whether the keys of some sources surely need more than the whole cache, counting only those in some ranges that have not expired.
+    fn cannot_fit(&self, history: &HotHistory, ranges: BucketRanges, sources: &[Source]) -> bool {
+        let (now, withdrawn) = (self.present().at, history.withdrawn());
+        let expired_before = history.read().expired_before(now);
+        let key_bytes = HotRows::least_key_bytes(&history.layout());
+        let rows = self.replica.rows();
+        let segments = sources.iter().filter_map(|source| match source {
+            Source::Segment(number) => Some(&rows.history(history.id)?.sealed.get(number)?.segment),
+            Source::Run(_) => None,
+        });
+        let mut live: Vec<&SegmentInfo> = segments
+            .filter(|info| info.event_times.min >= expired_before && !info.has_withdrawn(&withdrawn))
+            .filter(|info| ranges_of(info).without(ranges).is_empty())
+            .collect();
+        // Segments with the same buckets can have the same keys, so only one of them counts.
+        live.sort_unstable_by_key(|info| info.first_bucket.0);
+        let (mut keys, mut last_bucket) = (0_u64, None);
+        for info in live {
+            if last_bucket < Some(info.first_bucket.0) {
+                keys += info.keys.saturating_sub(info.tombstones);
+                last_bucket = Some(info.last_bucket.0);
+            }
+        }
+        keys.saturating_mul(key_bytes as u64) > self.hot().capacity_bytes() as u64
     }
 
     /// Visits runs, row files, and then segments, unless the table ends.

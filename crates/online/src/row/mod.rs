@@ -35,7 +35,7 @@ pub(crate) use layout::{Cell, CellKind, RowLayout};
 pub(crate) const FORMAT: u32 = 1;
 
 /// The size of everything before the key.
-const HEADER: usize = 47;
+pub(crate) const HEADER: usize = 47;
 const VISIBLE_AT: usize = 0;
 const EVENT_TIME: usize = 8;
 const CREATED_TIME: usize = 16;

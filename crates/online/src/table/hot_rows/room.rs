@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use lineate_types::{Bucket, DurationUs, TimestampUs, limits};
 
-use super::{Entry, HotRows, place, shard_number, shard_of};
+use super::{ENTRY_BYTES, Entry, HotRows, place, shard_number, shard_of};
 use crate::{
-    row::PackedRow,
+    row::{HEADER, PackedRow, RowLayout},
     table::{
         eviction::{shrink, sweep},
         key_rows::{KEPT, KeyRows, Winner},
@@ -46,6 +46,11 @@ impl HotRows {
     /// Their size.
     pub(in crate::table) fn bytes(&self) -> usize {
         self.budget.bytes()
+    }
+
+    /// A key with a row that is not deleted takes more memory than this.
+    pub(crate) fn least_key_bytes(layout: &RowLayout) -> usize {
+        ENTRY_BYTES + HEADER + layout.cell_bytes()
     }
 
     pub(in crate::table) fn set_ttl(&mut self, ttl: Option<DurationUs>) {
