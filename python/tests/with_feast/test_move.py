@@ -70,6 +70,11 @@ def history() -> pd.DataFrame:
     return pd.DataFrame([{"Id": n % 7, "ts": NOW - (n + 1) * DAY, "Score": n / 2} for n in range(60)])
 
 
+def database_of(uri: str, postgresql: Any) -> dict[str, Any]:
+    place = {"host": HOST, "port": postgresql.port, "database": uri.rpartition("/")[2]}
+    return place | {"type": "postgres", "user": "postgres", "password": "unused", "sslmode": "disable"}
+
+
 def test_what_feast_init_generates_is_moved_once(store: lineate.Store) -> None:
     init_repo("shop", "local")
     with lineate.feast.repository.inside(Path("shop/feature_repo")):
@@ -198,14 +203,24 @@ def test_mapped_keys_python_functions_and_views_without_an_entity(store: lineate
     assert run("move")["unaccepted"] == ["not-compared:empty"]
 
 
+def test_labels_that_feast_drops_for_sharing_one_key_are_no_differences(store: lineate.Store) -> None:
+    fs, rows = repository(), history()[:6].assign(Id=1, item=range(6), Score=1.0, price=2.5, ts=NOW - DAY)
+    item = feast.Entity(name="item", value_type=feast.ValueType.INT64)
+    prices = scores(rows, name="prices", entities=[item], schema=[feast.Field(name="price", dtype=Float64)])
+    view = scores(rows)
+    fs.apply([USER, item, view, prices, feast.FeatureService(name="ranking", features=[view, prices])])
+    fs.materialize(NOW - 2 * DAY, NOW)
+    report = run("move")
+    assert report["passed"] and report["totals"]["labels_that_feast_refuses"] > 0
+
+
 def test_a_repository_on_postgresql(
     store: lineate.Store, postgresql: Any, monkeypatch: pytest.MonkeyPatch, capsys: Any
 ) -> None:
     from feast.infra.offline_stores.contrib.postgres_offline_store.postgres_source import PostgreSQLSource
 
     uri = postgresql.database()
-    database = {"type": "postgres", "host": HOST, "port": postgresql.port, "database": uri.rpartition("/")[2]}
-    database |= {"user": "postgres", "password": "unused", "sslmode": "disable"}
+    database = database_of(uri, postgresql)
     registry = {"registry_type": "sql", "path": uri.replace("postgresql:", "postgresql+psycopg:")}
     with psycopg.connect(uri, autocommit=True) as session:
 
@@ -235,6 +250,29 @@ def test_a_repository_on_postgresql(
         assert run("move")["totals"]["stored_rows"] == 0
         session.execute("UPDATE trips SET stops = 0 WHERE town = 'c250'")
         assert run("compare")["unaccepted"] == ["different:trips"]
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "America/New_York"])
+def test_ranges_lose_no_rows_in_a_warehouse_with_local_times(
+    store: lineate.Store, postgresql: Any, monkeypatch: pytest.MonkeyPatch, zone: str
+) -> None:
+    from feast.infra.offline_stores.contrib.postgres_offline_store.postgres_source import PostgreSQLSource
+
+    uri = postgresql.database()
+    with psycopg.connect(uri, autocommit=True) as session:
+        session.execute(
+            """CREATE TABLE trips AS SELECT n % 20 AS "Id", timestamp '2024-01-01' + n * interval '10 minutes' AS ts,
+            n AS stops FROM generate_series(1, 500) n"""
+        )
+    monkeypatch.setenv("PGTZ", zone)
+    source = PostgreSQLSource(name="trips", table="trips", timestamp_field="ts")
+    schema = [feast.Field(name="stops", dtype=Int64)]
+    view = feast.FeatureView(name="trips", entities=[USER], schema=schema, source=source, online=False)
+    repository(offline_store=database_of(uri, postgresql)).apply([USER, view])
+    monkeypatch.setattr(origin, "RANGE_VALUES", 1500)
+    assert run("move")["totals"]["stored_rows"] == 500
+    totals = run("move", "--since", "2024-01-03")["totals"]
+    assert (totals["stored_rows"], totals["rows_equal"]) == (0, 213)
 
 
 def test_a_missing_registry_is_not_created(store: lineate.Store, capsys: Any) -> None:

@@ -161,7 +161,7 @@ def _print(report: Report, options: Namespace) -> None:
     rows = f"only rows since {options.since} were checked" if options.since else "rows were checked in full"
     print(f"{rows}, and joins and lookups by sample" if not totals["rows_failed"] else "some rows were not checked")
     if refused := totals["labels_that_feast_refuses"]:
-        print(f"{refused:,} labels were skipped: an on-demand view fails in Feast, and is null in Lineate")
+        print(f"{refused:,} labels were skipped: Feast drops them, or its on-demand view fails where Lineate has null")
     if changed := totals["changed_by_default_mode"]:
         print(f'train with mode="event": the default changes {changed:,} of {totals["values_in_mode_event"]:,} values')
     has_differences = any(tally.details for one in report.subjects for tally in one.checks.values())

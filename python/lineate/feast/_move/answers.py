@@ -119,11 +119,14 @@ class AnswerCheck:
             if len(numbers) == len(labels):
                 raise
             theirs = self._of_feast(selection, [labels[row] for row in numbers]) if numbers else []
+        answered = dict(zip(numbers, theirs, strict=True))
+        if self.origin.joins_in_memory:
+            answered = _without_dropped(selection, labels, answered)
         found = {
             row: {
                 one: self._kind(selection, one, labels[row], answer[one], ours[row][one]) for one in selection.outputs
             }
-            for row, answer in zip(numbers, theirs, strict=True)
+            for row, answer in answered.items()
         }
         self._explain_by_inputs(selection, labels, found)
         return found
@@ -245,6 +248,18 @@ def _identity(selection: Selection, label: Label) -> tuple[Any, ...]:
 def _distinct(selection: Selection, labels: list[Label]) -> list[Label]:
     """One label for each key and time, because Feast's file store drops the others."""
     return list({_identity(selection, label): label for label in labels}.values())
+
+
+def _without_dropped(
+    selection: Selection, labels: list[Label], answered: dict[int, dict[str, Answer]]
+) -> dict[int, dict[str, Answer]]:
+    """Feast's file store keeps one of the labels that have the same time and the same key for its first view."""
+
+    def events(row: int) -> set[tuple[Any, ...]]:
+        return {(labels[row].time_us, keys, *map(labels[row].values.get, keys)) for _, keys in selection.reads}
+
+    kept = {event for row, answer in answered.items() if answer for event in events(row)}
+    return {row: answer for row, answer in answered.items() if answer or kept.isdisjoint(events(row))}
 
 
 def _check_names(found: set[str], wanted: set[str]) -> None:

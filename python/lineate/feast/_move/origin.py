@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -25,6 +25,8 @@ _LIST_VALUES = 256
 """What a list counts, since its length is not known before it is read."""
 _EARLIEST = datetime(1, 1, 2, tzinfo=timezone.utc)
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_MARGIN = timedelta(days=1)
+"""More than the offset of any time zone."""
 
 
 @dataclass(frozen=True)
@@ -89,13 +91,23 @@ class Origin:
         bounds = self._bounds(view, since, size) if whole is None else _every(whole[time], size)
         starts = [since, *sorted({bound for bound in bounds if since is None or bound > since})]
         for number, (start, end) in enumerate(zip(starts, [*starts[1:], None], strict=True), 1):
-            rows = self._pull(view, start, end).to_arrow() if whole is None else whole
+            rows = self._covering(view, start, end, since) if whole is None else whole
             if rows[time].null_count:
                 raise InvalidError(f"{rows[time].null_count} rows have no `{time}`; correct the source")
             for bound, is_inside in ((start, pc.greater_equal), (end, pc.less)):
                 if bound:
                     rows = rows.filter(is_inside(times_of(rows[time]), pa.scalar(bound, UTC)))
             yield Range(start, end, rows.replace_schema_metadata(), f"{number} of {len(starts)}")
+
+    def _covering(self, view: Any, start: datetime | None, end: datetime | None, since: datetime | None) -> pa.Table:
+        """At least the rows of a range. A warehouse can shift it, by reading times without a zone as local ones."""
+        if since is None or start != since:
+            rows = self._pull(view, start, end).to_arrow()
+            times = times_of(rows[_in_source(view, view.batch_source.timestamp_field)])
+            # Each bound but `since` is the time of a row, so a shifted range lacks one of them.
+            if all(pc.any(pc.equal(times, pa.scalar(bound, UTC))).as_py() for bound in (start, end) if bound):
+                return rows
+        return self._pull(view, start and max(start, _EARLIEST) - _MARGIN, end and end + _MARGIN).to_arrow()
 
     def _bounds(self, view: Any, since: datetime | None, size: int) -> list[datetime]:
         """Event times with about `size` rows between them. They decide only the memory, not which rows are read."""
