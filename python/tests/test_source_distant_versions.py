@@ -1,6 +1,11 @@
 """A watched file has two versions of an event with a delay, and only one states its created time."""
 
+from datetime import datetime, timezone
+
+import deltalake
+import pyarrow as pa
 import pytest
+from followed import Followed
 from test_withdrawn_files import lake  # noqa: F401
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore::lineate.DataWarning")]
@@ -36,3 +41,22 @@ def test_an_earlier_correction_loses_or_is_refused(lake, distance):  # noqa: F81
         write(lake.directory / name / "second.csv", ("", 12), distance, ("2024-03-01T00:00:00Z", 13))
         assert view.values("n", [1]) == [11 if distance else 13]
         assert ["much later row" in row["error"] for row in view.rejected()] == ([True] if distance else [])
+
+
+@pytest.mark.parametrize("distance", [0, FAR])
+def test_a_table_goes_on_with_the_later_version(lake, distance):  # noqa: F811
+    name, times = f"table{distance}", pa.timestamp("us", "UTC")
+    january, february, march = (datetime(2024, month, 1, tzinfo=timezone.utc) for month in (1, 2, 3))
+
+    def append(*rows):
+        ids, known, values = zip(*rows, strict=True)
+        at, known = pa.array([january] * len(rows), times), pa.array(known, times)
+        table = pa.table({"id": ids, "at": at, "known_at": known, "n": values})
+        deltalake.write_deltalake(lake.directory / name, table, mode="append")
+
+    append((1, None, 10), (1, february, 11))
+    source = {"connection": "lake", "delta": name}
+    with Followed(lake.store, name, source, {"n": "int64"}, created_time="at + 1d") as view:
+        view.wait()
+        append((1, None, 12), *((key, None, 0) for key in range(2, distance + 2)), (1, march, 13))
+        assert view.values("n", [1]) == [13]

@@ -133,7 +133,8 @@ impl CorrectionDates {
     /// Like [`Self::dated`], for the next batch of a file.
     ///
     /// # Errors
-    /// A segment is missing or damaged, or a row of an earlier batch got the current time and should have lost to one of this batch.
+    /// A segment is missing or damaged, or a row of an earlier batch of a watched file got the current time and should have lost to one of
+    /// this batch.
     pub fn dated_after(
         &self,
         earlier: &mut EarlierBatches,
@@ -158,14 +159,18 @@ impl CorrectionDates {
             self.past_rows(rows, now).filter(|row| is_beyond(self.delay, row.event_time, row.created));
         let last_stated: HashMap<Vec<u8>, usize> =
             stated.filter_map(|row| Some((event(&row)?, row.row))).collect();
-        for event in last_stated.keys() {
-            if earlier.dated.may_have(event) {
+        // Only a watched file can be rejected. A table would be stuck, so there such a row gets the current time, too, and wins.
+        let mut raised: HashSet<usize> = HashSet::new();
+        for (event, row) in &last_stated {
+            let is_outranked = earlier.dated.may_have(event);
+            if is_outranked && (self.skips_repeats || earlier.dated.is_full()) {
                 return Err(Error::Invalid(
                     "the file corrects an event without a created time, and states one in a much later row; \
                      give each correction a created time, or keep one row for each event"
                         .to_owned(),
                 ));
             }
+            raised.extend(is_outranked.then_some(*row));
             earlier.stated.insert(event);
         }
 
@@ -214,6 +219,7 @@ impl CorrectionDates {
             })?;
             overdue.retain(|row| !repeated.contains(&row.row));
         }
+        overdue.extend(self.past_rows(rows, now).filter(|row| raised.contains(&row.row)));
         for row in &mut overdue {
             row.created = now;
             if let Some(event) = event(row) {

@@ -29,14 +29,18 @@ impl EventSet {
         self.hashes.is_empty()
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.hashes.len() >= MAX_EVENTS
+    }
+
     pub(super) fn insert(&mut self, event: &[u8]) {
-        if self.hashes.len() < MAX_EVENTS {
+        if !self.is_full() {
             self.hashes.insert(hash_of(event));
         }
     }
 
     pub(super) fn may_have(&self, event: &[u8]) -> bool {
-        self.hashes.len() >= MAX_EVENTS || self.hashes.contains(&hash_of(event))
+        self.is_full() || self.hashes.contains(&hash_of(event))
     }
 }
 
