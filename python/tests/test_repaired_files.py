@@ -21,6 +21,8 @@ services: [{name: totals, features: [sums.n_all]}]
         (["n"], "part-1", "withdraw follow"),
         (["n"], "part-1", "follow doubted withdraw"),
         (["n"], "part-1", "follow replace_all"),
+        (["n"], "part-1", "withdraw still_cut follow outdated withdraw_repair"),
+        (["n"], "part-1", "still_cut withdraw follow outdated withdraw_second"),
         (["n"], "part-1", "withdraw next_day doubted replace"),
         (["n"], "part-1", "withdraw follow_with_other doubted replace doubted withdraw_repair replace"),
         (["n"], "fixed", "withdraw warned replace replace"),
@@ -70,12 +72,18 @@ def test_a_repair_counts_once_in_place_of_the_bad_file(
             warned()
             assert "may repair this load" in str(store.changed_predictions("load:l1").incomplete)
 
+        def outdated() -> None:
+            assert "has a later version" in str(store.changed_predictions("load:l1").incomplete)
+
         actions = {
             "withdraw": lambda: store.withdraw("load:l1", file="part-1.csv", yes=True),
             "withdraw_all": lambda: store.withdraw("load:l1", yes=True),
             "withdraw_repair": lambda: store.withdraw("load:l3", file=repair.name, yes=True),
             "follow": lambda: put(repaired, 2, 3),
             "follow_with_other": follow_with_other,
+            "still_cut": lambda: put("part-1", 2, 4),
+            "withdraw_second": lambda: store.withdraw("load:l2", yes=True),
+            "outdated": outdated,
             "next_day": lambda: put("part-1", 4, day=2),
             "replace": lambda: store.ingest("v", repair, replace="load:l1", yes=True),
             "replace_all": lambda: store.ingest("v", [good, repair], replace="load:l1", yes=True),
@@ -92,3 +100,34 @@ def test_a_repair_counts_once_in_place_of_the_bad_file(
         assert {row["prediction_id"]: row["sums__n_all"] for row in found.corrected.to_pylist()} == wrong
         assert not found.incomplete and not found.undecided
         assert "no replacement" not in str(found.warnings)
+
+
+@pytest.mark.parametrize("is_stated", [False, True])
+def test_a_repair_that_is_dated_by_its_arrival_gives_no_all_clear(tmp_path: Path, is_stated: bool) -> None:
+    folder = tmp_path / "lake" / "v"
+    folder.mkdir(parents=True)
+
+    def put(path: Path, keys: list[int], known: str | None) -> Path:
+        column, cell = ("", "") if known is None else (",known", f",{known}")
+        path.write_text(f"id,at,n{column}\n" + "".join(f"{key},2024-01-01T00:00:00Z,{key}0{cell}\n" for key in keys))
+        return path
+
+    known = "2024-01-02T00:00:00Z" if is_stated else None
+    put(folder / "day.csv", [2], known)  # It was cut off before the row of key 3.
+    with store_with(tmp_path / "store", {"name": "lake", "url": folder.parent.as_uri()}) as store:
+        source = {"connection": "lake", "files": "v", "changes": "append"}
+        view = Followed(store, "v", source, {"n": "int64"}, created_time="known")
+        view.wait()
+        log = store.log_predictions(store.register_model("risk"))
+        log.add(store.get("v", {"id": 3}), [0.5])
+        log.close()
+        store.withdraw("load:l1", yes=True)
+        put(folder / "day.csv", [2, 3], known)
+        view.wait()
+        doubts = store.changed_predictions("load:l1").incomplete
+        if not is_stated:
+            store.ingest("v", put(tmp_path / "day.csv", [2, 3], ""), replace="load:l2", yes=True)
+
+        found = store.changed_predictions("load:l1")
+        assert (found.corrected["v__n"].to_pylist(), found.incomplete) == ([30], [])
+        assert ("dated by their arrival" in str(doubts)) != is_stated

@@ -48,7 +48,8 @@ class RecallChanged:
         gaps = [why for why in found.incomplete if not LEARNED.fullmatch(why)]
         if not second.may_be_incomplete():
             # An overwritten file looks like a repair.
-            unexplained = [why for why in gaps if not re.search("may repair this load|dated by their arrival", why)]
+            doubts = "may repair this load|dated by their arrival|has a later version"
+            unexplained = [why for why in gaps if not re.search(doubts, why)]
             expect("changed predictions", "why they are incomplete", unexplained, [])
         for prediction in model.predictions:
             # The server lacks these predictions or their right rows, and has said so.

@@ -149,7 +149,7 @@ impl RepairSearch<'_> {
         if withdrawn.is_empty() {
             let is_repair = id != self.id;
             if is_repair
-                && (self.is_dated || load.is_of_source.is_some())
+                && (self.is_dated || load.is_of_source.is_some() || self.may_be_created_later(load))
                 && self.paths_of(load.record)?.iter().any(Option::is_some)
             {
                 self.note_dates(id);
@@ -216,13 +216,58 @@ impl RepairSearch<'_> {
                 repairs.push((id, later.clone()));
             }
         }
+        for (id, repair) in &repairs {
+            self.note_later_version(*id, repair)?;
+        }
         Ok(repairs)
+    }
+
+    /// Notes if a file that counts as a repair was overwritten again. Then it may have been as wrong as the first.
+    fn note_later_version(&mut self, LoadId(number): LoadId, repair: &LoadState) -> Result<()> {
+        let app = self.app;
+        let stays = |meta: &Meta, load: &LoadState| meta.withdrawn_at(load).is_none();
+        if !stays(&app.node().meta().read(), repair) {
+            return Ok(());
+        }
+        let paths: BTreeSet<String> = self.paths_of(repair.record)?.into_iter().flatten().collect();
+        for (id, record) in self.other_loads_after(repair.commit_time) {
+            let fits = {
+                let meta = app.node().meta().read();
+                meta.load(id).is_some_and(|later| {
+                    stays(&meta, later) && replacements::fits_in_place(&meta, repair, later)
+                })
+            };
+            let later = if fits { self.paths_of(record)? } else { Vec::new() };
+            if let Some(path) = later.into_iter().flatten().find(|path| paths.contains(path)) {
+                self.found.incomplete.insert(format!(
+                    "load:l{number} counts as the replacement, but load:l{} has a later version of {path}; if the earlier one was \
+                     wrong, too, withdraw load:l{number}",
+                    id.0
+                ));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a row of a load may have a created time after the bad load. Without an identity, a source stores the time of arrival.
+    fn may_be_created_later(&self, load: &LoadState) -> bool {
+        let node = self.app.node();
+        let place = node.meta().read().clock_corrections().time_of(self.bad.commit_time);
+        let rows = node.rows().read();
+        let Some(history) = rows.history(load.history) else { return false };
+        history.sealed.values().any(|run| {
+            let commits = run.segment.commit_times();
+            commits.is_some_and(|times| (times.min..=times.max).contains(&load.commit_time))
+                && run.segment.created_times.is_some_and(|times| times.max > place)
+        })
     }
 
     fn note_dates(&mut self, id: LoadId) {
         self.found.incomplete.insert(format!(
             "rows of the replacement load:l{0} may be dated by their arrival, and earlier corrected values then lack them; load its \
-             files with `lineate ingest VIEW FILES --replace load:l{0}`",
+             files with `lineate ingest VIEW FILES --replace load:l{0}`, and add an empty column if they lack that of the created \
+             time",
             id.0
         ));
     }
