@@ -6,6 +6,8 @@
 #
 # It never replaces a member, because its volume may come back. Tokens pass only through pipes and variables.
 set -euo pipefail
+# Process 1 ignores this signal by default, so a deleted Job would go on beside the next one.
+trap 'exit 143' TERM
 
 account=/var/run/secrets/kubernetes.io/serviceaccount
 namespace=namespaces/$(cat $account/namespace)

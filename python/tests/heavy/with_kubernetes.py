@@ -17,7 +17,7 @@ from program import ROOT, binary
 
 CONDA = {"kubernetes-server": "1.34.3", "kubernetes-client": "1.34.3", "etcd": "3.4.16", "seaweedfs": "4.18"}
 DEBIAN = ("bubblewrap", "dnsmasq-base", "haproxy", "iproute2", "jq", "curl", "nftables", "procps", "prometheus")
-OPERATIONS = ("placement", "scaling", "restore", "recovery", "adoption", "reapplying", "monitoring")
+OPERATIONS = ("placement", "scaling", "restore", "recovery", "adoption", "reapplying", "opening", "monitoring")
 FAULTS = ("rolling", "vanish", "partitions", "delay")
 
 

@@ -139,6 +139,21 @@ def reapplying(release: Release) -> None:
     assert set(secret("lineate-operator")) == {"store"}
 
 
+def opening(release: Release) -> None:
+    """A new cluster without grants, which a later Job leaves open."""
+    release.kubelet.start()
+    release.certify()
+    apply = f"kubectl apply --filename {CHART}/kubernetes.yaml"
+    sh(f"{apply} --selector 'app.kubernetes.io/name!=lineate-join'")
+    until(lambda: sum("waiting for `lineate" in pod.log.read_text() for pod in release.kubelet.pods) == 3)
+    release.pod(1).exec("lineate cluster found")
+    until(release.is_ready)
+    sh(apply)
+    assert "stays open" in release.wait_for_job("join", "complete")
+    os.environ.update(LINEATE_TLS_CERT="certs/client.pem", LINEATE_TLS_KEY="certs/client.key")
+    release.define()
+
+
 def monitoring(release: Release) -> None:
     """Also has the one certificate that the chart asks of cert-manager."""
     release.kubelet.start()
