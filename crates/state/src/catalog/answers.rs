@@ -31,11 +31,12 @@ pub(super) fn changed(
 ) -> Option<ChangedAnswers> {
     let catalog = reviewer.catalog;
     let mut differences = Vec::new();
-    for feature in &old.features {
-        let same = new.features.iter().find(|other| column(other) == column(feature));
+    let read_by_new = read_features(new);
+    for feature in &read_features(old) {
+        let same = read_by_new.iter().find(|other| column(other) == column(feature));
         match same.filter(|other| feature.is_hidden() || !other.is_hidden()) {
-            // The expressions that used it have changed, too.
-            None if feature.is_hidden() => differences.extend(of_key_source(catalog, feature, new)),
+            // The expressions and keys that used it have changed, too.
+            None if feature.is_hidden() => {}
             None => differences.push(format!("{} is gone", column(feature))),
             Some(other) => differences.extend(difference(catalog, &new.project, feature, other)),
         }
@@ -67,13 +68,12 @@ fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDef
             .filter_map(|feature| Some((feature.alias.clone(), reviewer.catalog.view_by_id(feature.view)?)))
             .collect()
     };
-    let (new_views, mut columns) = (views(new), Vec::new());
+    let (new_views, read_by_old, mut columns) = (views(new), read_features(old), Vec::new());
     for (alias, was) in views(old).into_iter().filter(|(_, view)| view.aggregates().is_some()) {
         let Some(is) = new_views.get(&alias).filter(|is| is.revision != was.revision) else { continue };
         // A service can also go back to an earlier version of a view.
         let corrected = &reviewer.corrected_in_view(was) | &reviewer.corrected_in_view(is);
-        let features = old
-            .features
+        let features = read_by_old
             .iter()
             .filter(|feature| feature.alias == alias && corrected.contains(&feature.feature));
         columns.extend(features.map(column));
@@ -84,13 +84,21 @@ fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDef
     columns.iter().map(|column| format!("{column} is computed by another revision")).collect()
 }
 
-/// Why a hidden feature that is no longer named would have other values, since keys can still come from it.
-fn of_key_source(catalog: &Catalog, was: &ServiceFeature, new: &ServiceDefinition) -> Vec<String> {
-    let mut sources = new.features.iter().flat_map(|other| &other.keys).filter_map(|key| key.from.as_ref());
-    let is_source = sources.any(|from| from.alias == was.alias && from.feature == was.feature);
-    let of_alias = new.features.iter().find(|other| is_source && other.alias == was.alias);
-    let same = of_alias.map(|other| ServiceFeature { feature: was.feature.clone(), ..other.clone() });
-    same.map_or_else(Vec::new, |is| difference(catalog, &new.project, was, &is))
+/// The features that a service lists, followed by those that only supply keys. These count as hidden.
+fn read_features(service: &ServiceDefinition) -> Vec<ServiceFeature> {
+    let mut read = service.features.clone();
+    for from in service.features.iter().flat_map(|feature| &feature.keys).filter_map(|key| key.from.as_ref())
+    {
+        let is_known = read.iter().any(|known| known.alias == from.alias && known.feature == from.feature);
+        if !is_known && let Some(of_alias) = service.features.iter().find(|other| other.alias == from.alias) {
+            read.push(ServiceFeature {
+                feature: from.feature.clone(),
+                hidden: Some(true),
+                ..of_alias.clone()
+            });
+        }
+    }
+    read
 }
 
 /// Why a column would have other values.
