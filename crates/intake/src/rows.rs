@@ -46,6 +46,8 @@ pub struct Intake {
     /// How long after its event time a row is known that has no created time.
     known_after: Option<CreatedTimeRule>,
     notes_stated_delays: bool,
+    /// See [`Self::pushed_at`].
+    leaves_out_event_times: bool,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
@@ -108,6 +110,7 @@ impl Intake {
             may_round: true,
             known_after,
             notes_stated_delays: false,
+            leaves_out_event_times: false,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
             dialect: Arc::default(),
@@ -204,21 +207,32 @@ impl Intake {
     #[doc(hidden)]
     #[must_use]
     pub fn written_at(self, time: TimestampUs) -> Self {
-        let position = self.schema.event_time();
-        let is_optional = |column: &Column| {
-            column.source.as_deref() == Some(ViewDefinition::WRITE_TIME)
-                && !self.reading.columns.contains_key(&column.name)
-        };
-        if !self.columns.get(position).is_some_and(is_optional) {
+        if !self.is_event_time_optional() {
             return self;
         }
         let mut columns = self.columns.to_vec();
-        if let Some(column) = columns.get_mut(position) {
+        if let Some(column) = columns.get_mut(self.schema.event_time()) {
             let times: ArrayRef =
                 Arc::new(TimestampMicrosecondArray::from(vec![time.0]).with_timezone("UTC"));
             (column.is_derived, column.in_path) = (true, Some(times));
         }
         self.with_columns(columns)
+    }
+
+    /// Like [`Self::written_at`], but rows also get `time` if they state another one. A row that was read and edited still has the time
+    /// of its earlier write, with which it would change earlier labels. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pushed_at(self, time: TimestampUs) -> Self {
+        Self { leaves_out_event_times: self.is_event_time_optional(), ..self }.written_at(time)
+    }
+
+    /// Whether the view has no event times, and the caller names no column for them.
+    fn is_event_time_optional(&self) -> bool {
+        self.columns.get(self.schema.event_time()).is_some_and(|column| {
+            column.source.as_deref() == Some(ViewDefinition::WRITE_TIME)
+                && !self.reading.columns.contains_key(&column.name)
+        })
     }
 
     /// Returns the same intake for other data, with its own notices.
@@ -422,6 +436,15 @@ impl Intake {
         length: usize,
         rows: RowNumbers<'_>,
     ) -> Result<RecordBatch> {
+        if self.leaves_out_event_times
+            && let Some(stated) = columns.get_mut(self.schema.event_time())
+            && stated.null_count() < stated.len()
+        {
+            let why = "`event_time` is left out, because rows that are pushed to a view without times count from now on; to change \
+                       earlier labels, name it with `--column event_time=event_time`";
+            self.notices.add(crate::NoticeKind::Ignored, "", why);
+            *stated = new_null_array(stated.data_type(), stated.len());
+        }
         for (column, array) in self.columns.iter().zip(&mut columns) {
             if let Some(value) = &column.in_path {
                 *array = partitions::completed(array, value)?;

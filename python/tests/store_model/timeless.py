@@ -59,7 +59,13 @@ class PushTiers:
     cards: list[int]
 
     def run(self, session: Session) -> Iterator[str]:
-        session.store.push("tiers", _prepare(session, self.cards))
+        rows = _prepare(session, self.cards)
+        if session.operation % 2:
+            # As if they had been read from a first load, and edited.
+            rows = rows.append_column("event_time", pa.array([BEGINNING_US] * len(rows), pa.timestamp("us", "UTC")))
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "(?s).*count from now on")
+            session.store.push("tiers", rows)
         now = session.now()
         _note(session, "", self.cards, now, now)
         is_back = any(session.model.is_erased({"card": card}, BEGINNING_US) for card in self.cards)

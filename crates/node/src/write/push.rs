@@ -240,7 +240,7 @@ impl Pusher {
         let prepare = move || {
             let _memory = memory;
             let rows_of = |intake: &Intake| {
-                Ok(canonical(&intake.clone().written_at(received), rows.clone(), first_row)?.into_batch())
+                Ok(canonical(&intake.clone().pushed_at(received), rows.clone(), first_row)?.into_batch())
             };
             let (prepared, notices) =
                 Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;

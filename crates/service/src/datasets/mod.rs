@@ -348,6 +348,10 @@ fn summary(app: &App, state: &DatasetState) -> Dataset {
 /// label does not see rows that were loaded after its time.
 pub(crate) fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<String> {
     let views = plan.views.iter().map(|view| &view.view).filter(|view| view.created_time.is_none());
+    let advice = match views.clone().any(|view| view.is_timeless()) {
+        true => "a table without times cannot have one, so leave out the mode",
+        false => "use mode event, or declare `created_time`",
+    };
     let mut names: Vec<String> = views.map(|view| format!("`{}`", view.name)).collect();
     names.sort();
     names.dedup();
@@ -359,7 +363,7 @@ pub(crate) fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<Strin
     match mode {
         Some(MatchMode::Known) => vec![format!(
             "{views} {} {have} no created time: in mode known {their} rows count as known from their commit to this \
-             store, so labels before that get nulls; use mode event, or declare `created_time`",
+             store, so labels before that get nulls; {advice}",
             names.join(", ")
         )],
         _ => Vec::new(),

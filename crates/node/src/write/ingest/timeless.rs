@@ -52,6 +52,20 @@ impl Loading<'_> {
         }
     }
 
+    /// For a load whose rows state their times. They may come from a query, which returns the times of earlier writes.
+    pub(super) fn notice_of_stated_times(&self, view: &ViewDefinition, read: &[&Source]) -> Option<Notice> {
+        let is_meant =
+            self.replaced.is_some() || self.request.reading.columns.contains_key(view.event_time.as_str());
+        (view.is_timeless() && !is_meant && self.has_other_rows(view, read)).then(|| {
+            let message = format!(
+                "`{}` already has rows, and these count from their `{}`, so they also change earlier labels; if they should count \
+                 from now on, withdraw this load, and load them without that column",
+                view.name, view.event_time
+            );
+            notice(NoticeKind::Replaced, message)
+        })
+    }
+
     /// Whether a view has rows beside those that are replaced. Its other versions count, unless they only have the same files.
     /// Otherwise, the next load after a change of the definition would give today's values to all labels.
     fn has_other_rows(&self, view: &ViewDefinition, read: &[&Source]) -> bool {
