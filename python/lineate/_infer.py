@@ -33,6 +33,7 @@ def infer(
     label: str | None = None,
     files: FileOptions | None = None,
     no_key: bool = False,
+    no_time: bool = False,
 ) -> tuple[View, Service]:
     """Finds keys, times, types and a time to live in data, and returns a view and a service with all its features.
 
@@ -40,6 +41,7 @@ def infer(
     when it happened, if their names and values do not tell. `label` is the column that a model predicts, which does not
     become a feature. With `no_key`, all rows are about one thing. Print the view, and use `dataclasses.replace` to
     change it. Embeddings get a vector type. A table without times gets `event_time=""` if it has one row for each key.
+    `no_time` says that it is such a table, although a column, such as a year of release, looks like a time.
 
     Raw events get an `identity`, so that all events of one key and time count, but only if some rows share their keys
     and time, or a column of ids tells them apart. Otherwise, add one before you define `Aggregates` over them:
@@ -52,6 +54,7 @@ def infer(
     words += ["--time", time] if time else []
     words += ["--label", label] if label else []
     words += ["--no-key"] if no_key else []
+    words += ["--no-time"] if no_time else []
     words += _words(files)
     with tempfile.TemporaryDirectory(prefix="lineate-") as directory:
         paths = [_readable(path, Path(directory, str(number))) for number, path in enumerate(paths_of(data))]
@@ -67,7 +70,7 @@ def infer(
             # The program speaks of the temporary file.
             raise type(error)(error.message.replace(f"{directory}{os.sep}", "")) from None
     (entity,), (view,), (service,) = (document[part] for part in ("entities", "views", "services"))
-    if not view["event_time"] and has_unnamed_times(data):
+    if not view["event_time"] and not no_time and has_unnamed_times(data):
         raise InvalidError(_IN_INDEX)
     warn((), warnings)
     found = View(

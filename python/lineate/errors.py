@@ -221,6 +221,7 @@ _IN_PYTHON = [
     (re.compile(r"`?--(time|label)\b(?!-)`?"), r"`\1`"),
     (re.compile(r"`?--key\b`?"), "`keys`"),
     (re.compile(r"`?--no-key\b`?"), "`no_key=True`"),
+    (re.compile(r"`?--no-time\b`?"), "`no_time=True`"),
     (re.compile(r"`lineate apply --yes`"), "`yes=True`"),
     (re.compile(r"`lineate apply FILE`"), "`store.apply`"),
     (re.compile(r"`lineate (fill|refresh|remove|retire) ([^` ]+)`"), r'`store.\1("\2")`'),

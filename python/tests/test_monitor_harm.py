@@ -266,7 +266,7 @@ def test_a_lookup_from_before_the_retention_counts_for_its_own_time(shared, requ
 
     then = judged(shared, name, day(4))
     assert (then.state, then.detail[:15]) == ("passed", "100 predictions"), then.detail
-    assert "has 0 of this version" in judged(shared, name, features.as_of + DAY).detail
+    assert "has 0 predictions of this version" in judged(shared, name, features.as_of + DAY).detail
     wrong = {"prediction_id": "wrong", "model": "none@v1", f"{name}_x": 0.25}
     row = shared.sql(f"SELECT * FROM {name}_predictions WHERE id = 7").to_arrow().to_pylist()[0]
     shared.push(f"{name}_predictions", row | wrong)

@@ -295,6 +295,32 @@ def test_other_maps_supply_no_keys(store, name, why):
         store.apply(f"project: cinema\nservices: [{{name: bad, features: {features}}}]\n", quiet=True)
 
 
+UNLISTED = """
+project: cinema
+views:
+  - {name: swaps, entity: user, event_time: at, identity: row, features: [{name: m, type: int64}, {name: other, type: int64}]}
+  - {name: swapped, entity: user, events: swaps, aggregates: [{name: n, count: "*", over: [9000d]}, {name: keys, SOURCE, over: [9000d]}]}
+services:
+  - {name: unlisted, features: [swapped.n_9000d, {view: movies, keys: {m: swapped.keys_9000d}, features: [year], pool: max}]}
+"""
+
+
+@pytest.mark.parametrize(("name", "source"), [("map", 'count: "*", by: COLUMN'), ("list", "last_k: COLUMN, k: 2")])
+def test_a_change_of_a_feature_that_only_supplies_keys_needs_confirmation(server, store, name, source):
+    definitions = UNLISTED.replace("SOURCE", source).replace("swap", f"{name}_swap").replace("unlisted", f"of_{name}")
+    store.apply(definitions.replace("COLUMN", "m"), quiet=True)
+    push(server, f"{name}_swaps", {"u": 30, "m": 1, "other": 2})
+    with pytest.raises(lineate.ConflictError, match="swapped__keys_9000d is"):
+        store.apply(definitions.replace("COLUMN", "other"), quiet=True)
+
+
+def test_days_are_the_advice_for_groups_of_timestamps(store):
+    definitions = UNLISTED.replace("SOURCE", 'count: "*", by: at')
+    with pytest.raises(lineate.InvalidError, match=r"`by: CAST\(date\(at\) AS VARCHAR\)`"):
+        store.plan(definitions)
+    store.plan(definitions.replace("by: at", 'by: "CAST(date(at) AS VARCHAR)"').partition("services:")[0])
+
+
 @pytest.mark.usefixtures("counted")
 def test_an_erased_key_in_a_map_takes_values_and_logged_predictions(server, store):
     for name in ("counted", "unseen"):

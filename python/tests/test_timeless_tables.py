@@ -135,6 +135,37 @@ def test_an_export_keeps_its_times_when_it_is_loaded(shared, tmp_path):
     assert (prices(shared, "reloaded", LONG_AGO), prices(shared, "reloaded")) == ([1, None], [2, 3])
 
 
+def test_a_row_that_is_read_and_pushed_back_changes_no_earlier_label(shared):
+    define(shared, "edited")
+    shared.ingest("edited", rows(1, 2))
+    shared.push("edited", rows(3))
+    between = datetime.now(timezone.utc)
+    first, second = shared.sql("SELECT * FROM edited ORDER BY id").to_arrow().to_pylist()
+    with pytest.warns(lineate.DataWarning, match="count from now on"):
+        shared.push("edited", [first | {"price": 9, "__deleted": False}, second | {"__deleted": True}])
+    assert prices(shared, "edited") == [9, None]
+    assert (prices(shared, "edited", LONG_AGO), prices(shared, "edited", between)) == ([1, 2], [3, 2])
+
+    shared.push("edited", second | {"price": 7}, columns={"event_time": "event_time"})
+    assert prices(shared, "edited", LONG_AGO) == [1, 7]
+    with pytest.warns(lineate.DataWarning, match="also change earlier labels"):
+        shared.ingest("edited", [second | {"price": 8}])
+    assert prices(shared, "edited", LONG_AGO) == [1, 8]
+
+
+def test_mode_known_advises_what_such_a_table_can_do(shared):
+    define(shared, "moded")
+    shared.ingest("moded", rows(1))
+    with pytest.warns(lineate.DataWarning, match="leave out the mode"):
+        shared.training_set([{"id": 0, "event_timestamp": LONG_AGO}], "moded", mode="known")
+
+
+def test_a_view_with_the_default_event_time_says_how_to_do_without(shared):
+    shared.apply(lineate.View("defaulted", PRODUCTS.entity, PRODUCTS.features), quiet=True)
+    with pytest.raises(lineate.InvalidError, match="define the view without an event time"):
+        shared.ingest("defaulted", rows(1))
+
+
 @pytest.mark.parametrize("field", ["ttl", "retention", "fresh"])
 def test_durations_need_an_event_time(shared, field):
     with pytest.raises(lineate.InvalidError, match=f"`{field}` needs an `event_time`"):
@@ -163,6 +194,33 @@ def test_infer_asks_for_a_key_with_an_unusual_name_before_a_time(tmp_path):
     with pytest.raises(lineate.InvalidError, match=r"^no column has the name of a key; if each row is about its `faa`"):
         lineate.infer(path, "airports")
     assert lineate.infer(path, "airports", keys=["faa"])[0].event_time == ""
+
+
+def test_infer_can_be_told_that_a_year_is_no_event_time(shared, tmp_path):
+    path = tmp_path / "films.csv"
+    path.write_text("movieId,title,year\n1,Heat,1995\n2,Fargo,1996\n")
+    with pytest.raises(lineate.InvalidError, match="`no_time=True`"):
+        lineate.infer(path, "films")
+    path.write_text("movieId,title,year,release_date\n1,Heat,1995,1995-12-15\n2,Fargo,1996,1996-03-08\n")
+    view, service = lineate.infer(path, "films", no_time=True)
+    assert (view.event_time, view.features["release_date"]) == ("", "date")
+    shared.apply(view, service, quiet=True)
+    assert shared.ingest("films", path) == 2
+
+    path.write_text("movieId,rating,date\n1,4,2024-01-01\n1,5,2024-01-02\n")
+    with pytest.raises(lineate.InvalidError, match="needs one row for each key"):
+        lineate.infer(path, "films", no_time=True)
+
+
+@pytest.mark.parametrize(
+    ("columns", "times"),
+    [("sold_at,reported_at", ("sold_at", "reported_at")), ("reported_at,closed_at", ("reported_at", None))],
+)
+def test_infer_takes_a_later_report_as_the_created_time(tmp_path, columns, times):
+    path = tmp_path / "sales.csv"
+    path.write_text(f"customer_id,{columns},amount\n7,2024-01-01T09:10:00Z,2024-01-01T09:11:00Z,12.5\n")
+    view, _ = lineate.infer(path, "sales")
+    assert (view.event_time, view.created_time) == times
 
 
 def test_a_push_brings_an_erased_key_back_and_a_load_does_not(place):

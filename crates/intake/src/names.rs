@@ -217,8 +217,19 @@ impl Intake {
             Some(name) => format!(
                 "; `{name}` was its name before: add `from: {name}` to the feature, or say `--column {column}={name}`"
             ),
+            None if self.may_have_no_times(column, &left) => format!(
+                "{}; for a table without times, define the view without an event time (docs/time.md#tables-without-times)",
+                mapping_hint(column, left)
+            ),
             None => mapping_hint(column, left),
         }
+    }
+
+    /// Whether a missing column is the event time that a view gets by default in Python, and no other column has a similar name.
+    fn may_have_no_times(&self, column: &str, left: &[&str]) -> bool {
+        column == "event_timestamp"
+            && self.columns().get(self.schema().event_time()).is_some_and(|time| time.name == column)
+            && Name::nearest(column, left.iter().copied()).is_none()
     }
 
     /// The error about a column that is not in the data.

@@ -163,7 +163,7 @@ pub fn infer_with(
     options: &FileOptions,
     on_progress: &dyn Fn(InferProgress),
 ) -> Result<(Inferred, Findings)> {
-    infer_view(files, (known, true), options, on_progress)
+    infer_view(files, (known, Lacking::Unknown), options, on_progress)
 }
 
 /// Like [`infer_with`], for rows that are all about one thing.
@@ -176,13 +176,34 @@ pub fn infer_without_keys(
     options: &FileOptions,
     on_progress: &dyn Fn(InferProgress),
 ) -> Result<(Inferred, Findings)> {
-    infer_view(files, (known, false), options, on_progress)
+    infer_view(files, (known, Lacking::Keys), options, on_progress)
 }
 
-/// `known` also says whether the view has keys.
+/// Like [`infer_with`], for a table with one row for each key, in which no column says when a row happened. Internal.
+///
+/// # Errors
+/// The same, or a key has several rows.
+#[doc(hidden)]
+pub fn infer_without_times(
+    files: &[ForeignFile],
+    known: &Known,
+    options: &FileOptions,
+    on_progress: &dyn Fn(InferProgress),
+) -> Result<(Inferred, Findings)> {
+    infer_view(files, (known, Lacking::Times), options, on_progress)
+}
+
+/// What the caller says that the table does not have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lacking {
+    Unknown,
+    Keys,
+    Times,
+}
+
 fn infer_view(
     files: &[ForeignFile],
-    known: (&Known, bool),
+    known: (&Known, Lacking),
     options: &FileOptions,
     on_progress: &dyn Fn(InferProgress),
 ) -> Result<(Inferred, Findings)> {
@@ -209,7 +230,7 @@ fn infer_view(
 
 fn infer_partitioned(
     files: &[ForeignFile],
-    (known, has_keys): (&Known, bool),
+    (known, lacking): (&Known, Lacking),
     dialect: &Dialect,
     partitions: &[String],
     on_progress: &dyn Fn(InferProgress),
@@ -255,11 +276,17 @@ fn infer_partitioned(
     };
     // The time can be in the name of a directory that is not a column yet.
     let is_complete = files.iter().flat_map(Partition::all_of).all(|part| partitions.contains(&part.name));
-    let timeless = if has_keys && is_complete { without_times(&columns, known, &count)? } else { None };
+    let timeless = match lacking {
+        Lacking::Times => Some(without_times(&columns, known, &count)?.ok_or_else(roles::no_unique_key)?),
+        Lacking::Unknown if is_complete && known.event_time.is_none() && !roles::may_have_time(&columns) => {
+            without_times(&columns, known, &count)?
+        }
+        _ => None,
+    };
     let (counted, chosen) = if let Some(found) = timeless {
         found
     } else {
-        let candidates = roles::candidates(&columns, known, has_keys)?;
+        let candidates = roles::candidates(&columns, known, lacking != Lacking::Keys)?;
         if known.event_time.is_none()
             && dialect.stated.date_and_time.is_none()
             && let Some((date, time)) =
@@ -270,7 +297,7 @@ fn infer_partitioned(
             stated.date_and_time = Some(format!("{date},{time}"));
             let joining = dialect.stating(stated);
             if joining.check().is_ok() && !date.contains(',') {
-                return infer_partitioned(files, (known, has_keys), &joining, partitions, on_progress);
+                return infer_partitioned(files, (known, lacking), &joining, partitions, on_progress);
             }
         }
         let counted = count(&candidates)?;
@@ -340,7 +367,7 @@ fn infer_partitioned(
     Ok((inferred, findings))
 }
 
-/// Chooses the keys of a table that has no times, and one row for each key. Returns `None` for any other table.
+/// Chooses the keys of a table that has no times. Returns `None` unless it has one row for each key.
 ///
 /// # Errors
 /// The files cannot be read, or only the values of a column suggest that it is the key.

@@ -62,8 +62,9 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
         None => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
     };
     let created = times().filter(|(position, _)| *position != event_time);
-    let created_time =
-        created.filter(|(_, column)| names::is_created_time(&column.name)).map(|(at, _)| at).min();
+    // A report can be the event itself, so that word does not count against a column as the event time.
+    let says_when_known = |name: &str| names::is_created_time(name) || names::has_word(name, "reported");
+    let created_time = created.filter(|(_, column)| says_when_known(&column.name)).map(|(at, _)| at).min();
     let possible =
         key_candidates(columns, |position| position == event_time || Some(position) == created_time);
     // Floats are only known to be whole once they are read.
@@ -80,18 +81,19 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     Ok(Candidates { keys, ids, event_time: Some(event_time), created_time })
 }
 
-/// The candidates of a table without times. `None` if a column may say when a row happened, or none can be a key.
-pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<Option<Candidates>> {
-    columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
-    let may_be_time = |column: &Column| {
+/// Whether a column may say when its row happened.
+pub(super) fn may_have_time(columns: &[Column]) -> bool {
+    columns.iter().any(|column| {
         let has_dates = has_times(column) || column.is_period || column.is_foreign_date;
         let is_named = names::time_score(&column.name) > 0 || names::is_time_part(&column.name);
         let spells_dates = column.digit_dates.example().is_some() && !names::is_key(&column.name);
         (has_dates || is_named || spells_dates) && !names::is_birth(&column.name)
-    };
-    if known.event_time.is_some() || columns.iter().any(may_be_time) {
-        return Ok(None);
-    }
+    })
+}
+
+/// The candidates of a table without times. `None` if no column can be a key.
+pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<Option<Candidates>> {
+    columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
     let is_named = |at: &usize| columns.get(*at).is_some_and(|column| names::is_key(&column.name));
     let possible = key_candidates(columns, |_| false);
     let keys: Vec<usize> = match known.keys.as_slice() {
@@ -108,9 +110,18 @@ pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<O
 /// Asks for the key of a table without times, given a column whose values are distinct.
 pub(super) fn unconfirmed_key(name: &str) -> Error {
     Error::Invalid(format!(
-        "no column has the name of a key; if each row is about its `{name}`, name that column with --key; no column says when its \
-         row happened, but only a table with several rows for a key needs --time (docs/time.md#tables-without-times)"
+        "no column has the name of a key; if each row is about its `{name}`, name that column with --key; with one row for each \
+         key, the table needs no time (docs/time.md#tables-without-times)"
     ))
+}
+
+/// The error for a table that is said to have no times, if no key with one row each is found.
+pub(super) fn no_unique_key() -> Error {
+    Error::Invalid(
+        "a table without times needs one row for each key; name the columns that tell its rows apart with --key, or name its time \
+         with --time"
+            .into(),
+    )
 }
 
 /// The names of a column with dates and of the only one that has the time of day for each of them.
@@ -333,7 +344,8 @@ fn no_time(columns: &[Column]) -> Error {
     Error::Invalid(match columns.iter().find(is_year).filter(|_| !has_month) {
         Some(Column { name, .. }) => format!(
             "no column says when its row happened: `{name}` is a number; convert it, in pandas `df[\"{name}\"] = \
-             pd.to_datetime(df[\"{name}\"], format=\"%Y\")`, or name another column with --time"
+             pd.to_datetime(df[\"{name}\"], format=\"%Y\")`, or name another column with --time; if the table has one row \
+             for each key, such as a list of films, pass --no-time"
         ),
         None => "no column says when its row happened; name it with --time; a table with one row for each key needs none \
                  (docs/time.md#tables-without-times)"

@@ -9,7 +9,7 @@ use clap::Args;
 use lineate_client::v1::{Progress, progress::Unit};
 use lineate_intake::infer::{
     InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer_with, infer_without_keys,
-    stem,
+    infer_without_times, stem,
 };
 use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
 use serde_json::{Value, json};
@@ -54,6 +54,9 @@ pub(crate) struct Arguments {
     /// The column that says when a row happened
     #[arg(long, value_name = "COLUMN")]
     time: Option<String>,
+    /// No column says when a row happened, and each key has one row, as in a table of products
+    #[arg(long, conflicts_with_all = ["time", "no_key"])]
+    no_time: bool,
     /// The column that a model predicts; it does not become a feature
     #[arg(long, value_name = "COLUMN")]
     label: Option<String>,
@@ -69,7 +72,7 @@ pub(crate) async fn run(
     project: Option<Name>,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { files, keys, no_key, time, label, view, options } = arguments;
+    let Arguments { files, keys, no_key, time, no_time, label, view, options } = arguments;
     let of_file = files.first().and_then(|path| table_name(path));
     let named = |text: String| Name::new(text).map_err(|cause| Error::Usage(cause.to_string()));
     let view = match view {
@@ -81,7 +84,11 @@ pub(crate) async fn run(
     let names = files.iter().map(|path| path.display().to_string()).collect();
     let reading = progress::blocking(move |show| {
         let known = Known { keys, event_time: time, label };
-        let infer = if no_key { infer_without_keys } else { infer_with };
+        let infer = match (no_key, no_time) {
+            (true, _) => infer_without_keys,
+            (_, true) => infer_without_times,
+            _ => infer_with,
+        };
         infer(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });
     let (inferred, findings) = reading.await??;

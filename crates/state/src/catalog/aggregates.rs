@@ -262,8 +262,14 @@ fn grouping(
     }
     let by = expression(text, events, check).map_err(|why| format!("by: {why}"))?;
     if AggregateFunction::Mode.result_type(&by.data_type).is_none() {
+        let instead = match by.data_type {
+            DataType::Timestamp => {
+                format!("for a group for each day in UTC, write `by: CAST(date({text}) AS VARCHAR)`")
+            }
+            _ => format!("write `by: CAST({text} AS VARCHAR)`"),
+        };
         return Err(format!(
-            "by: `{text}` has type {}, and not text, integers or booleans; write `by: CAST({text} AS VARCHAR)`",
+            "by: `{text}` has type {}, and not text, integers or booleans; {instead}",
             by.data_type
         ));
     }

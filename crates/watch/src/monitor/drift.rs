@@ -243,7 +243,8 @@ fn remark(column: &ServedColumn) -> String {
 }
 
 fn too_few(rows: u64, start: TimestampUs) -> Finding {
-    let why = format!("the window from {start} has {rows} of this version, and needs {LEAST_ROWS}");
+    let why =
+        format!("the window from {start} has {rows} predictions of this version, and needs {LEAST_ROWS}");
     Finding::new("(predictions)", State::Unknown, why).measured("rows", rows as f64, Some(LEAST_ROWS as f64))
 }
 
