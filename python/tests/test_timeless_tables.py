@@ -153,6 +153,15 @@ def test_a_row_that_is_read_and_pushed_back_changes_no_earlier_label(shared):
     assert prices(shared, "edited", LONG_AGO) == [1, 8]
 
 
+def test_files_with_earlier_times_cause_notices(place):
+    first, other = place.write("prices.csv", "id,price\n0,1\n"), place.write("other.csv", "id,price\n1,2\n")
+    dated = place.write("dated.csv", "id,price,event_time\n0,3,1900-01-01T00:00:00Z\n")
+    assert place.run("apply", "-", stdin=place.run("infer", first).stdout).code == 0
+    assert "earlier labels" not in str(place.json("ingest", "prices", first))
+    assert "`event_time` is left out" in str(place.json("push", "prices", dated))
+    assert "also change earlier labels" in str(place.json("ingest", "prices", other, dated))
+
+
 def test_mode_known_advises_what_such_a_table_can_do(shared):
     define(shared, "moded")
     shared.ingest("moded", rows(1))
@@ -210,15 +219,19 @@ def test_infer_can_be_told_that_a_year_is_no_event_time(shared, tmp_path):
     path.write_text("movieId,rating,date\n1,4,2024-01-01\n1,5,2024-01-02\n")
     with pytest.raises(lineate.InvalidError, match="needs one row for each key"):
         lineate.infer(path, "films", no_time=True)
+    path.write_text("movieId,title,event_time\n1,Heat,2024-01-01\n")
+    with pytest.raises(lineate.InvalidError, match="cannot be a feature"):
+        lineate.infer(path, "films", no_time=True)
 
 
 @pytest.mark.parametrize(
     ("columns", "times"),
-    [("sold_at,reported_at", ("sold_at", "reported_at")), ("reported_at,closed_at", ("reported_at", None))],
+    [("sold_at,reported_at", ("sold_at", "reported_at")), ("reported_at,closed_at", ("reported_at", None)), ("sold_at,reported_stolen_at", ("sold_at", None)), ("sold_at,reported_at,created_at", ("sold_at", "created_at"))],
 )
 def test_infer_takes_a_later_report_as_the_created_time(tmp_path, columns, times):
     path = tmp_path / "sales.csv"
-    path.write_text(f"customer_id,{columns},amount\n7,2024-01-01T09:10:00Z,2024-01-01T09:11:00Z,12.5\n")
+    values = ",".join(f"2024-01-01T09:1{minute}:00Z" for minute, _ in enumerate(columns.split(",")))
+    path.write_text(f"customer_id,{columns},amount\n7,{values},12.5\n")
     view, _ = lineate.infer(path, "sales")
     assert (view.event_time, view.created_time) == times
 

@@ -441,8 +441,8 @@ impl Intake {
             && stated.null_count() < stated.len()
         {
             let why = "`event_time` is left out, because rows that are pushed to a view without times count from now on; to change \
-                       earlier labels, name it with `--column event_time=event_time`";
-            self.notices.add(crate::NoticeKind::Ignored, "", why);
+                       earlier labels, load the rows, or push them with `--column event_time=event_time`";
+            self.notices.add(crate::NoticeKind::Converted, "", why);
             *stated = new_null_array(stated.data_type(), stated.len());
         }
         for (column, array) in self.columns.iter().zip(&mut columns) {

@@ -211,6 +211,11 @@ pub(super) fn is_created_time(name: &str) -> bool {
     words(name).iter().any(|word| CREATED.contains(&word.as_str()))
 }
 
+/// Whether a name says only when a row was reported. That can be the event itself, or the time at which it became known.
+pub(super) fn is_report_time(name: &str) -> bool {
+    matches!(words(name).as_slice(), [first, last] if first == "reported" && TIMES.contains(&last.as_str()))
+}
+
 /// Whether a name is probably that of a key.
 pub(super) fn is_key(name: &str) -> bool {
     let words = words(name);

@@ -61,10 +61,10 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
         None if !has_keys => event_time(columns)?,
         None => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
     };
-    let created = times().filter(|(position, _)| *position != event_time);
-    // A report can be the event itself, so that word does not count against a column as the event time.
-    let says_when_known = |name: &str| names::is_created_time(name) || names::has_word(name, "reported");
-    let created_time = created.filter(|(_, column)| says_when_known(&column.name)).map(|(at, _)| at).min();
+    let other_time = |has_name: fn(&str) -> bool| {
+        times().find(|(at, column)| *at != event_time && has_name(&column.name)).map(|(at, _)| at)
+    };
+    let created_time = other_time(names::is_created_time).or_else(|| other_time(names::is_report_time));
     let possible =
         key_candidates(columns, |position| position == event_time || Some(position) == created_time);
     // Floats are only known to be whole once they are read.
@@ -94,6 +94,13 @@ pub(super) fn may_have_time(columns: &[Column]) -> bool {
 /// The candidates of a table without times. `None` if no column can be a key.
 pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<Option<Candidates>> {
     columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
+    let is_reserved = |name: &str| names::has_word(name, "event") && crate::folded(name) == "eventtime";
+    if let Some(Column { name, .. }) = columns.iter().find(|column| is_reserved(&column.name)) {
+        return Err(Error::Invalid(format!(
+            "a view without times keeps the time of each write in `event_time`, so `{name}` cannot be a feature; name it with \
+             --time, or drop it from the data"
+        )));
+    }
     let is_named = |at: &usize| columns.get(*at).is_some_and(|column| names::is_key(&column.name));
     let possible = key_candidates(columns, |_| false);
     let keys: Vec<usize> = match known.keys.as_slice() {

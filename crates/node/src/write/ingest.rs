@@ -492,10 +492,10 @@ impl Loading<'_> {
         if let Some(time) = event_time {
             let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;
             segments.rows.notices.extend(notice.filter(|_| receiver.earlier.is_none()));
-        } else if receiver.earlier.is_none() {
-            segments.rows.notices.extend(self.notice_of_stated_times(&receiver.view, read));
         }
         if receiver.earlier.is_none() {
+            let backdated = self.notice_of_earlier_times(&receiver.view, event_time, read, &segments);
+            segments.rows.notices.extend(backdated);
             let collisions = self.collisions(&receiver.view, &segments.own).await?;
             segments.rows.notices.extend(collisions);
         }

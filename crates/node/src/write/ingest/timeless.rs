@@ -52,14 +52,26 @@ impl Loading<'_> {
         }
     }
 
-    /// For a load whose rows state their times. They may come from a query, which returns the times of earlier writes.
-    pub(super) fn notice_of_stated_times(&self, view: &ViewDefinition, read: &[&Source]) -> Option<Notice> {
+    /// For rows that state a time in the past, when the view has others. They may come from a query, which returns the times of
+    /// earlier writes. `default` is the time of the rows that state none.
+    pub(super) fn notice_of_earlier_times(
+        &self,
+        view: &ViewDefinition,
+        default: Option<TimestampUs>,
+        read: &[&Source],
+        segments: &Segments,
+    ) -> Option<Notice> {
         let is_meant =
             self.replaced.is_some() || self.request.reading.columns.contains_key(view.event_time.as_str());
-        (view.is_timeless() && !is_meant && self.has_other_rows(view, read)).then(|| {
+        if !view.is_timeless() || is_meant {
+            return None;
+        }
+        let now = default.unwrap_or_else(|| self.replica.commands.now());
+        let has_earlier = segments.own.iter().any(|info| info.event_times.min < now);
+        (has_earlier && self.has_other_rows(view, read)).then(|| {
             let message = format!(
-                "`{}` already has rows, and these count from their `{}`, so they also change earlier labels; if they should count \
-                 from now on, withdraw this load, and load them without that column",
+                "`{}` already has rows, and rows that state their `{}` also change earlier labels; if they should count from now \
+                 on, load them without that column instead",
                 view.name, view.event_time
             );
             notice(NoticeKind::Replaced, message)
