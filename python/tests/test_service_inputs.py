@@ -298,10 +298,18 @@ def test_other_maps_supply_no_keys(store, name, why):
 UNLISTED = """
 project: cinema
 views:
-  - {name: swaps, entity: user, event_time: at, identity: row, features: [{name: m, type: int64}, {name: other, type: int64}]}
-  - {name: swapped, entity: user, events: swaps, aggregates: [{name: n, count: "*", over: [9000d]}, {name: keys, SOURCE, over: [9000d]}]}
+  - name: swaps
+    entity: user
+    event_time: at
+    identity: row
+    features: [{name: m, type: int64}, {name: other, type: int64}]
+  - name: swapped
+    entity: user
+    events: swaps
+    aggregates: [{name: n, count: "*", over: [9000d]}, {name: keys, SOURCE, over: [9000d]}]
 services:
-  - {name: unlisted, features: [swapped.n_9000d, {view: movies, keys: {m: swapped.keys_9000d}, features: [year], pool: max}]}
+  - name: unlisted
+    features: [swapped.n_9000d, {view: movies, keys: {m: swapped.keys_9000d}, features: [year], pool: max}]
 """
 
 

@@ -226,7 +226,12 @@ def test_infer_can_be_told_that_a_year_is_no_event_time(shared, tmp_path):
 
 @pytest.mark.parametrize(
     ("columns", "times"),
-    [("sold_at,reported_at", ("sold_at", "reported_at")), ("reported_at,closed_at", ("reported_at", None)), ("sold_at,reported_stolen_at", ("sold_at", None)), ("sold_at,reported_at,created_at", ("sold_at", "created_at"))],
+    [
+        ("sold_at,reported_at", ("sold_at", "reported_at")),
+        ("reported_at,closed_at", ("reported_at", None)),
+        ("sold_at,reported_stolen_at", ("sold_at", None)),
+        ("sold_at,reported_at,created_at", ("sold_at", "created_at")),
+    ],
 )
 def test_infer_takes_a_later_report_as_the_created_time(tmp_path, columns, times):
     path = tmp_path / "sales.csv"
