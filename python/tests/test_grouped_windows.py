@@ -7,6 +7,7 @@ from decimal import Decimal
 import lineate
 import pyarrow as pa
 import pytest
+from lineate import _wire
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -130,6 +131,22 @@ def test_listed_values_keep_their_types_and_nulls(shared: lineate.Store) -> None
     shared.ingest(LINES, [{"invoice": one, **common} for one in range(3)])
     expected = {f"slips__{name}": [None, value, None] for name, value in row.items()}
     assert shared.get("listed", {"buyer_id": 60})[0] == expected
+
+
+def test_a_recall_goes_on_if_late_rows_give_too_many_groups(shared: lineate.Store) -> None:
+    slips = lineate.View("late_lines", BUYER, {"invoice": "int64"}, event_time="ts", identity="row")
+    tally = lineate.Aggregates("tally", BUYER, slips, {"lines": lineate.Count(by="invoice", over="7d")})
+    shared.apply(lineate.Service("tallied", [tally]), quiet=True)
+    shared.ingest(slips, [{"buyer_id": buyer, "invoice": 0, "ts": SOLD_AT} for buyer in (1, 2)])
+    for buyer, name in ((1, "crowded"), (2, "roomy")):
+        shared.training_set([{"buyer_id": buyer, "event_timestamp": NOW}], "tallied", name=name)
+    rows = [{"buyer_id": 1, "invoice": one, "ts": SOLD_AT} for one in range(1, 10_001)]
+    late = shared.ingest(slips, pa.Table.from_pylist([*rows, {"buyer_id": 2, "invoice": 1, "ts": SOLD_AT}]))
+
+    reply = shared._client.connection.read("Lineage.Recall", _wire.RecallRequest(node=shared._client.node(late.node)))
+    (changed,), (refused,) = reply.datasets, reply.possibly_changed
+    assert ("roomy" in changed.dataset, "crowded" in refused.node, reply.compared) == (True, True, 1)
+    assert "`lines_7d` of tally@v1" in refused.reason
 
 
 @pytest.mark.long

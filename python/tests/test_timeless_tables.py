@@ -1,5 +1,6 @@
 """Views of tables without times."""
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime, timezone
 
@@ -14,6 +15,13 @@ DRIVERS = """driverId,driverRef,code,dob,nationality
 1,hamilton,HAM,1985-01-07,British
 2,michael,MSC,1969-01-03,German
 3,mick,MSC,1999-03-22,German
+"""
+HOLDING = """entities: [{name: product, keys: [{name: id, type: int64}]}]
+views:
+  - name: products
+    entity: product
+    features: [{name: price, type: int64}]
+    rules: [{name: plausible, check: price <= 500, else: hold}]
 """
 
 
@@ -151,6 +159,43 @@ def test_a_row_that_is_read_and_pushed_back_changes_no_earlier_label(shared):
     with pytest.warns(lineate.DataWarning, match="also change earlier labels"):
         shared.ingest("edited", [second | {"price": 8}])
     assert prices(shared, "edited", LONG_AGO) == [1, 8]
+
+
+def test_a_push_keeps_the_times_that_it_has_not_read(shared):
+    define(shared, "stated")
+    shared.ingest("stated", rows(1))
+    later = LONG_AGO.replace(year=1960)
+    history = [{"id": 0, "price": 3, "event_time": later}, {"id": 0, "price": 2, "event_time": LONG_AGO}]
+    for _ in range(2):
+        with pytest.warns(lineate.DataWarning, match="also change earlier labels"):
+            shared.push("stated", history)
+        assert [prices(shared, "stated", at)[0] for at in (LONG_AGO, later, None)] == [2, 3, 3]
+
+    # An edited row can be pushed back twice, and beside a row whose time is meant.
+    for price in (4, 5):
+        shared.push("stated", history[0] | {"price": price})
+    shared.push("stated", [history[0] | {"price": 6}, {"id": 1, "price": 7, "event_time": later}])
+    assert (prices(shared, "stated", later), prices(shared, "stated")) == ([3, 7], [6, 7])
+
+
+def test_a_push_corrects_a_held_row(place):
+    assert place.run("apply", "-", stdin=HOLDING).code == 0
+    place.json("ingest", "products", place.write("products.csv", "id,price\n0,1\n1,700\n"))
+    place.json("push", "products", place.write("right.csv", "id,price,event_time\n1,7,1900-01-01T00:00:00Z\n"))
+    assert place.run("apply", "-", stdin=HOLDING.replace("500", "1000")).code == 0
+    place.json("fill", "products", "--from", "products_held")
+    found = place.run("sql", "SELECT price, date_part('year', event_time) FROM products__history WHERE id = 1", "--csv")
+    assert found.stdout.splitlines()[1:] == ["7,1900"]
+
+
+def test_only_one_of_some_simultaneous_loads_is_the_first(shared):
+    for attempt in range(5):
+        name = f"raced_{attempt}"
+        define(shared, name)
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(shared.ingest, [name] * 4, [rows(price) for price in range(4)]))
+        stored = shared.sql(f"SELECT event_time FROM {name}__history").to_arrow()["event_time"].to_pylist()
+        assert sorted(time < LONG_AGO for time in stored) == [False, False, False, True]
 
 
 def test_files_with_earlier_times_cause_notices(place):

@@ -127,6 +127,16 @@ impl Windows {
         Ok(Self { inputs, treatments, lengths, horizon, outputs, tie_breakers: TieBreakers::default() })
     }
 
+    /// Makes errors name the feature of each aggregate. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_names(mut self, names: impl Iterator<Item = String>) -> Self {
+        for (output, name) in self.outputs.iter_mut().zip(names) {
+            output.summary = Arc::from(format!("feature {name} ({})", output.summary));
+        }
+        self
+    }
+
     /// Makes `last_k` order the events of one time by their `ids`, and then by the value of each `last_k` in `of_view`. These become
     /// further inputs. `of_view` has all aggregates of the view, so all its lists have one order, whichever of them are computed.
     #[doc(hidden)]

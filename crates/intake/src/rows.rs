@@ -46,8 +46,6 @@ pub struct Intake {
     /// How long after its event time a row is known that has no created time.
     known_after: Option<CreatedTimeRule>,
     notes_stated_delays: bool,
-    /// See [`Self::pushed_at`].
-    leaves_out_event_times: bool,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
     second_keys: Arc<[Name]>,
@@ -110,7 +108,6 @@ impl Intake {
             may_round: true,
             known_after,
             notes_stated_delays: false,
-            leaves_out_event_times: false,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
             dialect: Arc::default(),
@@ -219,16 +216,9 @@ impl Intake {
         self.with_columns(columns)
     }
 
-    /// Like [`Self::written_at`], but rows also get `time` if they state another one. A row that was read and edited still has the time
-    /// of its earlier write, with which it would change earlier labels. Internal.
+    /// Whether the view has no event times, and the caller names no column for them. Internal.
     #[doc(hidden)]
-    #[must_use]
-    pub fn pushed_at(self, time: TimestampUs) -> Self {
-        Self { leaves_out_event_times: self.is_event_time_optional(), ..self }.written_at(time)
-    }
-
-    /// Whether the view has no event times, and the caller names no column for them.
-    fn is_event_time_optional(&self) -> bool {
+    pub fn is_event_time_optional(&self) -> bool {
         self.columns.get(self.schema.event_time()).is_some_and(|column| {
             column.source.as_deref() == Some(ViewDefinition::WRITE_TIME)
                 && !self.reading.columns.contains_key(&column.name)
@@ -436,15 +426,6 @@ impl Intake {
         length: usize,
         rows: RowNumbers<'_>,
     ) -> Result<RecordBatch> {
-        if self.leaves_out_event_times
-            && let Some(stated) = columns.get_mut(self.schema.event_time())
-            && stated.null_count() < stated.len()
-        {
-            let why = "`event_time` is left out, because rows that are pushed to a view without times count from now on; to change \
-                       earlier labels, load the rows, or push them with `--column event_time=event_time`";
-            self.notices.add(crate::NoticeKind::Converted, "", why);
-            *stated = new_null_array(stated.data_type(), stated.len());
-        }
         for (column, array) in self.columns.iter().zip(&mut columns) {
             if let Some(value) = &column.in_path {
                 *array = partitions::completed(array, value)?;

@@ -64,6 +64,8 @@ pub use parts::{
 pub use preview::{Preview, PreviewLabels, PreviewPlan};
 #[doc(hidden)]
 pub use queries::is_query;
+#[doc(hidden)]
+pub use recall::recall_where_possible;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
 #[doc(hidden)]
 pub use repeat::{

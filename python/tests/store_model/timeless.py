@@ -61,8 +61,10 @@ class PushTiers:
     def run(self, session: Session) -> Iterator[str]:
         rows = _prepare(session, self.cards)
         if session.operation % 2:
-            # As if they had been read from a first load, and edited.
-            rows = rows.append_column("event_time", pa.array([BEGINNING_US] * len(rows), pa.timestamp("us", "UTC")))
+            # The rows of a first load are read, edited and pushed back. The others state no time.
+            read = {row.card for row in _rows(session.model) if row.time == BEGINNING_US}
+            times = [BEGINNING_US if card in read else None for card in self.cards]
+            rows = rows.append_column("event_time", pa.array(times, pa.timestamp("us", "UTC")))
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", "(?s).*count from now on")
             session.store.push("tiers", rows)

@@ -16,6 +16,7 @@ mod values;
 use std::collections::BTreeSet;
 
 use arrow::buffer::BooleanBuffer;
+use futures::future::Either;
 use lineate_bulk::{RangeWriter, Screen, SegmentPool, SideRows, Target, copied::command_of, with_side_rows};
 use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
@@ -87,6 +88,8 @@ struct Written<'a> {
     compared: &'a [ComparedFile],
     /// Whether some of the files were loaded before.
     again: bool,
+    /// See [`Segments::is_first`].
+    is_first: bool,
     lease: Lease,
     segments: Vec<SegmentInfo>,
     copies: Vec<CopiedRows>,
@@ -104,6 +107,8 @@ struct Segments {
     own: Vec<SegmentInfo>,
     copies: Vec<CopiedRows>,
     held: Option<SideRows>,
+    /// Whether they count for all labels, as the first load of a view without times.
+    is_first: bool,
     rows: LoadedRows,
 }
 
@@ -137,8 +142,8 @@ pub(crate) async fn ingest(
     let requested =
         requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
     let requested: Vec<RequestedFile<'_>> = requested.collect();
-    // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, or is one of a few
-    // attempts. So the loop ends.
+    // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows or the first rows of a
+    // view without times, or is one of a few attempts. So the loop ends.
     loop {
         let asked_for = asked_for(&receivers)?;
         cancellation.check()?;
@@ -298,7 +303,7 @@ impl Loading<'_> {
         self.replica.commands.check_space()?;
         let lease = self.replica.blobs.lease();
         let written = self.write_segments(receiver, &lease, sources, &read, stopped).await;
-        let Segments { own: segments, copies, held, mut rows } =
+        let Segments { own: segments, copies, held, is_first, mut rows } =
             written.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
         self.replica.written.add_new(&all_segments(&segments, &copies));
         if !self.request.again && !view.is_timeless() {
@@ -316,15 +321,16 @@ impl Loading<'_> {
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
         let again = !known.is_empty() || self.replaced.is_some() || read.iter().any(|source| source.is_again);
-        let written = Written { view: view.id, read, compared: &[], again, lease, segments, copies, rows };
+        let written =
+            Written { view: view.id, read, compared: &[], again, is_first, lease, segments, copies, rows };
         let held = held.map(|held| written.held(held));
         held.iter().for_each(|held| self.replica.written.add_new(&held.segments));
         Ok([written].into_iter().chain(held).collect())
     }
 
     /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
-    /// load brought one of them meanwhile, or if rows were erased. Then nothing is committed. `wrap` makes the command of the loads
-    /// a part of another one.
+    /// load brought one of them meanwhile or has overtaken a first load, or if rows were erased. Then nothing is committed. `wrap` makes
+    /// the command of the loads a part of another one.
     ///
     /// `last_copies` is from before corrections were dated. After further copies, the load is refused.
     async fn commit(
@@ -346,7 +352,15 @@ impl Loading<'_> {
             meta.catalog().view_by_id(first.view).map(|view| self.replica.event_turns.commit_lock(view))
         });
         // The state refuses a load into a view that is gone.
-        let _committing = commit_lock.unwrap_or_default().read_owned().await;
+        let commit_lock = commit_lock.unwrap_or_default();
+        // Of two first loads, one must see the rows of the other.
+        let _committing = match written.iter().any(|written| written.is_first) {
+            true => Either::Left(commit_lock.write_owned().await),
+            false => Either::Right(commit_lock.read_owned().await),
+        };
+        if written.iter().any(|written| self.is_no_longer_first(written)) {
+            return Ok(None);
+        }
         let _before_fills = match last_copies {
             Some(_) => Some(self.replica.event_turns.fill_commit.read().await),
             None => None,
@@ -434,6 +448,7 @@ impl Loading<'_> {
         let (cancellation, progress) = (self.cancellation.clone(), self.progress.clone());
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let event_time = self.default_event_time(&view, &reading, sources, read).await?;
+        let is_first = event_time == Some(timeless::BEGINNING);
         let blobs = self.replica.blobs.new_blobs(lease);
         // First, so that the erased keys include those of the entities of these copies.
         let copies: Vec<ViewDefinition> =
@@ -485,7 +500,7 @@ impl Loading<'_> {
             })?;
             let copied =
                 copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
-            Ok::<_, Error>(Segments { own, copies: copied.collect(), held, rows })
+            Ok::<_, Error>(Segments { own, copies: copied.collect(), held, is_first, rows })
         };
         let writing = if yields { spawn_low_priority(write) } else { tokio::task::spawn_blocking(write) };
         let mut segments = writing.await??;
@@ -530,6 +545,7 @@ impl Written<'_> {
             read,
             compared: self.compared,
             again: true,
+            is_first: false,
             lease: self.lease.clone(),
             segments,
             copies: Vec::new(),

@@ -3,6 +3,7 @@
 //! Batches are prepared concurrently, and then queued in the log when the [fair queue](FairQueue) admits them.
 
 mod corrections;
+mod edited_rows;
 mod first_rows;
 mod greatest_ids;
 
@@ -41,9 +42,9 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use self::first_rows::Claim;
 pub(crate) use self::first_rows::KeyClaims;
 pub use self::first_rows::LATER_ROW;
+use self::{edited_rows::EditedRows, first_rows::Claim};
 use super::{
     FairQueue,
     backfills::notice_of_push,
@@ -237,13 +238,20 @@ impl Pusher {
         let targets = self.targets.clone();
         let first = targets.first().map(|target| Screen::of(&self.replica, &target.view, &erased));
         let (screen, breaches) = (first.transpose()?.unwrap_or_default(), self.breaches.clone());
+        // Boxed, so that the futures of other pushes stay small.
+        let edited = match self.view().is_some_and(ViewDefinition::is_timeless) {
+            true => Box::pin(self.edited_rows(&rows, first_row, received)).await?,
+            false => EditedRows::default(),
+        };
         let prepare = move || {
             let _memory = memory;
             let rows_of = |intake: &Intake| {
-                Ok(canonical(&intake.clone().pushed_at(received), rows.clone(), first_row)?.into_batch())
+                let rows = canonical(&intake.clone().written_at(received), rows.clone(), first_row)?;
+                edited.date(rows.into_batch(), intake, received)
             };
-            let (prepared, notices) =
+            let (prepared, mut notices) =
                 Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
+            notices.extend(edited.notices);
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
             let command = match writes.pop() {
                 Some(write) if writes.is_empty() => Command::Write(write),

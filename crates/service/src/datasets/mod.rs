@@ -363,7 +363,7 @@ pub(crate) fn warnings(plan: &ServicePlan, mode: Option<MatchMode>) -> Vec<Strin
     match mode {
         Some(MatchMode::Known) => vec![format!(
             "{views} {} {have} no created time: in mode known {their} rows count as known from their commit to this \
-             store, so labels before that get nulls; {advice}",
+             store, so labels before that do not see them; {advice}",
             names.join(", ")
         )],
         _ => Vec::new(),

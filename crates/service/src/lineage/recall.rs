@@ -104,10 +104,13 @@ async fn compare(app: &App, request: RecallRequest, progress: OnProgress) -> Res
     .await?;
     let view = format!("{}/{}", corrections.project, corrections.view);
     app.record_query(&corrections.project, owners, &format!("view:{view}")).await?;
-    let recall = lineate_training::recall(app.node(), corrections.clone(), datasets, progress).await?;
-    let changed = recall.changed.iter().map(|changed| changed.dataset.record).collect();
-    let uncompared =
+    let (recall, refused) =
+        lineate_training::recall_where_possible(app.node(), corrections.clone(), datasets, progress).await?;
+    let changed = recall.changed.iter().map(|changed| changed.dataset.record);
+    let changed = changed.chain(refused.keys().copied()).collect();
+    let mut uncompared =
         lineate_training::uncompared(app.node(), corrections.clone(), records.clone(), changed).await?;
+    uncompared.reasons.extend(refused);
     let app = app.clone();
     blocking(move || {
         let mut answer = reply(&app, view, recall, uncompared);

@@ -128,6 +128,7 @@ fn difference(catalog: &Catalog, project: &Name, was: &ServiceFeature, is: &Serv
                 format!("{} has the rows of {}", was.alias, Catalog::view_title(new, project))
             }
             Some(earlier) => format!("{} has the rows of {earlier} again", was.alias),
+            None if is.pooling.is_some() => format!("{} has nothing to pool until {new} has rows", was.alias),
             None => format!("{} is null until {new} has rows", was.alias),
         });
         return lines;

@@ -33,8 +33,8 @@ use lineate_segment::{
 };
 use lineate_state::meta::DatasetState;
 use lineate_types::{
-    ClockCorrections, HistoryId, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition, ViewId,
-    Withdrawals,
+    ClockCorrections, ErrorKind, Hash, HistoryId, MatchMode, Name, TimestampUs, VersionedName,
+    ViewDefinition, ViewId, Withdrawals,
 };
 
 pub use self::uncompared::{Uncompared, uncompared};
@@ -45,7 +45,7 @@ use self::{
     stored_values::StoredValues,
 };
 use crate::{
-    Result,
+    Error, Result,
     join::{Copies, KeySets, MissingCopies, visibility_in},
     spine::{StoredSpine, Window},
     targets::{LATER_TIME_COLUMN, TargetPlan},
@@ -146,6 +146,22 @@ pub async fn recall(
     datasets: Vec<DatasetState>,
     progress: OnProgress,
 ) -> Result<Recall> {
+    let (recall, refused) = recall_where_possible(node, corrections, datasets, progress).await?;
+    refused.into_values().next().map_or(Ok(recall), |why| Err(Error::Invalid(why)))
+}
+
+/// Like [`recall`], but goes on if a feature cannot be computed with the corrections, such as one that gets too many groups. Also
+/// returns the records of those training sets, each with the reason. Internal.
+///
+/// # Errors
+/// The other errors of [`recall`].
+#[doc(hidden)]
+pub async fn recall_where_possible(
+    node: &Node,
+    corrections: Corrections,
+    datasets: Vec<DatasetState>,
+    progress: OnProgress,
+) -> Result<(Recall, BTreeMap<Hash, String>)> {
     let reader = node.clone();
     node.tasks()
         .work(|cancellation| async move { find(reader, corrections, datasets, progress, cancellation).await })
@@ -158,12 +174,12 @@ async fn find(
     datasets: Vec<DatasetState>,
     progress: OnProgress,
     cancellation: Cancellation,
-) -> Result<Recall> {
+) -> Result<(Recall, BTreeMap<Hash, String>)> {
     let mut pinned = Vec::new();
     for dataset in datasets {
         pinned.extend(pin(&node, &corrections, dataset, &progress, &cancellation).await?);
     }
-    let Some(first) = pinned.iter().map(|pinned| pinned.before).min() else { return Ok(Recall::default()) };
+    let Some(first) = pinned.iter().map(|pinned| pinned.before).min() else { return Ok(Default::default()) };
     let mut views: BTreeMap<HistoryId, Vec<ViewPlan>> = BTreeMap::new();
     for plan in pinned.iter().flat_map(|pinned| &pinned.plan.views) {
         views.entry(plan.view.history).or_default().push(plan.clone());
@@ -200,8 +216,26 @@ async fn find(
         let labels = pinned.iter().map(|pinned| pinned.dataset.draft.rows).sum();
         let compared = Phase::begin(&progress, "comparing labels", labels, "rows");
         let comparison = Comparison { node, up_to: corrections.up_to, late_rows, compared, cancellation };
-        let changed = threads::spread(threads::available(), &pinned, |pinned| comparison.changes(pinned))?;
-        Ok(Recall { rows, checked: pinned.len() as u64, changed: changed.into_iter().flatten().collect() })
+        let outcomes =
+            threads::spread(threads::available(), &pinned, |pinned| match comparison.changes(pinned) {
+                Err(Error::Node(lineate_node::Error::Query { kind: ErrorKind::Invalid, why })) => {
+                    Ok(Err(why))
+                }
+                compared => compared.map(Ok),
+            })?;
+        let (mut changed, mut refused) = (Vec::new(), BTreeMap::new());
+        for (pinned, outcome) in pinned.iter().zip(outcomes) {
+            match outcome {
+                Ok(changes) => changed.extend(changes),
+                Err(why) => {
+                    refused.insert(
+                        pinned.dataset.record,
+                        format!("it cannot be computed with these rows: {why}"),
+                    );
+                }
+            }
+        }
+        Ok((Recall { rows, checked: (pinned.len() - refused.len()) as u64, changed }, refused))
     })
     .await?
 }

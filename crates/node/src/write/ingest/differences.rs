@@ -115,7 +115,7 @@ impl UploadedTable {
         cancellation.check()?;
         if loading.commit(written, None, None, |command| command).await?.is_none() {
             return Err(Error::State(lineate_state::Error::Conflict(format!(
-                "nothing was loaded into {}, because rows were erased meanwhile; try again",
+                "nothing was loaded into {}, because rows were written or erased meanwhile; try again",
                 self.view
             ))));
         }

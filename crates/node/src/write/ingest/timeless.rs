@@ -11,13 +11,13 @@ use lineate_types::{DataType, Hash, HistoryId, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Loading, Segments,
+    Loading, Segments, Written,
     sources::{Source, Sources},
 };
 use crate::{Error, Result};
 
 /// The event time of a first load: 1900-01-01T00:00:00Z. By default, Spark refuses to write earlier times to Parquet.
-const BEGINNING: TimestampUs = TimestampUs(-2_208_988_800_000_000);
+pub(super) const BEGINNING: TimestampUs = TimestampUs(-2_208_988_800_000_000);
 
 impl Loading<'_> {
     /// Returns the event time of the rows that state none, or `None` if all must state one.
@@ -76,6 +76,15 @@ impl Loading<'_> {
             );
             notice(NoticeKind::Replaced, message)
         })
+    }
+
+    /// Whether rows were dated as a first load, and their view has got other rows since.
+    pub(super) fn is_no_longer_first(&self, written: &Written<'_>) -> bool {
+        if !written.is_first {
+            return false;
+        }
+        let view = self.replica.meta().catalog().view_by_id(written.view).cloned();
+        view.is_some_and(|view| self.has_other_rows(&view, &written.read))
     }
 
     /// Whether a view has rows beside those that are replaced. Its other versions count, unless they only have the same files.

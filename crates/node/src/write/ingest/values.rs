@@ -160,8 +160,17 @@ impl ValueFill {
             cancellation,
         };
         let read = sources.files.iter().collect();
-        let written =
-            Written { view: view.id, read, compared: &[], again: true, lease, segments, copies, rows };
+        let written = Written {
+            view: view.id,
+            read,
+            compared: &[],
+            again: true,
+            is_first: false,
+            lease,
+            segments,
+            copies,
+            rows,
+        };
         let load @ (_, commit_time, _) = loading.commit_copies(guard, written, held, up_to).await?;
         filled.load = Some(load);
         filled.notices.extend(guard.finish(commit_time).await?);

@@ -213,7 +213,7 @@ fn written_keys(
 }
 
 /// The key of each row. Keys are the first columns.
-fn keys_of(view: &ViewDefinition, rows: &RecordBatch) -> Result<Vec<EntityKey>> {
+pub(super) fn keys_of(view: &ViewDefinition, rows: &RecordBatch) -> Result<Vec<EntityKey>> {
     let columns: Vec<_> = rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
     let keys: Option<Vec<EntityKey>> =
         EntityKeys::of_rows(&columns, rows.num_rows())?.all()?.into_iter().collect();

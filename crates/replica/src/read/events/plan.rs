@@ -60,7 +60,9 @@ impl EventPlan {
         let (fields, aggregates): (Vec<_>, Vec<_>) =
             wanted.collect::<Option<_>>().ok_or_else(|| lacks(view, "aggregates"))?;
         let id_columns = id_columns(events, view)?;
-        let mut windows = Windows::new(&aggregates)?;
+        let named = features.iter().filter_map(|position| view.features.get(*position));
+        let names = named.map(|feature| format!("`{}` of {view}", feature.name));
+        let mut windows = Windows::new(&aggregates)?.with_names(names);
         let ranking = Ranking::of(view.revision);
         // If key and time identify an event, no two events tie.
         let has_ties = id_columns.as_ref().is_none_or(|ids| !ids.fields().is_empty());
