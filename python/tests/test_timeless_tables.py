@@ -1,11 +1,15 @@
 """Views of tables without times."""
 
+import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import replace
 from datetime import datetime, timezone
 
 import lineate
 import pytest
+from routes import Routes
+from stock import serving
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -171,11 +175,31 @@ def test_a_push_keeps_the_times_that_it_has_not_read(shared):
             shared.push("stated", history)
         assert [prices(shared, "stated", at)[0] for at in (LONG_AGO, later, None)] == [2, 3, 3]
 
+    shared.push("stated", history[1])
+    assert prices(shared, "stated") == [3, None]
+
     # An edited row can be pushed back twice, and beside a row whose time is meant.
     for price in (4, 5):
         shared.push("stated", history[0] | {"price": price})
     shared.push("stated", [history[0] | {"price": 6}, {"id": 1, "price": 7, "event_time": later}])
     assert (prices(shared, "stated", later), prices(shared, "stated")) == ([3, 7], [6, 7])
+
+
+def test_an_edited_row_may_have_lost_its_microseconds(shared):
+    define(shared, "rounded")
+    shared.push("rounded", {"id": 0, "price": 1, "event_time": LONG_AGO.replace(microsecond=1_500)})
+    shared.push("rounded", {"id": 0, "price": 2, "event_time": LONG_AGO.replace(microsecond=1_000)})
+    assert (prices(shared, "rounded", LONG_AGO.replace(second=1)), prices(shared, "rounded")) == ([1, None], [2, None])
+
+
+def test_an_edit_that_is_pushed_as_by_feast_changes_no_earlier_label(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        define(store, "feasted")
+        store.ingest("feasted", rows(1))
+        edited = {"id": [0], "price": [2], "event_time": ["1900-01-01T00:00:00Z"]}
+        with closing(Routes(server.address, server.directory)) as routes:
+            routes.post("/push", json.dumps({"feature_view_name": "feasted", "df": edited}))
+        assert (prices(store, "feasted", LONG_AGO), prices(store, "feasted")) == ([1, None], [2, None])
 
 
 def test_a_push_corrects_a_held_row(place):

@@ -97,6 +97,10 @@ async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Re
     let definition = catalog::view(app, Some(project), &view)?;
     let (columns, intake) = (time_columns(&definition, &df), Intake::new(&definition));
     let mut reading = Reading { columns: columns.clone(), is_strict: false };
+    if definition.is_timeless() {
+        // Naming the column would let a row that was read and edited change earlier labels.
+        reading.columns.retain(|column, sent| column != sent);
+    }
     for (column, spelling) in tags::spellings(app, NodeKind::View, project, &view.name).await? {
         let is_key = definition.keys.iter().any(|key| key.name.as_str() == column);
         let is_stored = is_key || definition.feature(&column).is_some();

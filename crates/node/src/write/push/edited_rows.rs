@@ -1,7 +1,7 @@
 //! Keeps a row that is read, edited and pushed back from changing earlier labels, in a view without times.
 //!
-//! Such a row still has the event time of its earlier write. It is recognised by that: the view has a row with its key and time. Any
-//! other stated time is meant, as in the correction of a held row.
+//! Such a row still has the event time of its earlier write. It is recognised by that: the view has a row with its key and time, and
+//! other values. Any other stated time is meant, as in the correction of a held row.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, RecordBatch, TimestampMicrosecondArray},
+    array::{Array, AsArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
 use lineate_intake::{Intake, Notice, NoticeKind};
@@ -24,10 +24,15 @@ use tokio::task::spawn_blocking;
 use super::{InputRows, Pusher, canonical, first_rows::keys_of};
 use crate::{Result, work::low_priority::spawn_computation};
 
-const LEFT_OUT: &str = "`event_time` is left out of rows that repeat the key and time of a stored row, so they count from now on; to \
+const LEFT_OUT: &str = "`event_time` is left out of rows that are edited copies of stored ones, so they count from now on; to \
                         change earlier labels, load the rows, or push them with `--column event_time=event_time`";
 const KEPT: &str = "rows that state their `event_time` also change earlier labels; if they should count from now on, push them without \
                     that column instead";
+
+const MILLISECOND_US: i64 = 1_000;
+
+/// For each key whose rows may be edited ones: their stated time, and the position of the last one in the batch.
+type Candidates = BTreeMap<EntityKey, (TimestampUs, usize)>;
 
 /// What becomes of the event times that a batch states.
 #[derive(Default)]
@@ -71,19 +76,25 @@ impl Pusher {
         // Not with low priority, because it locks the rows.
         spawn_blocking(move || {
             let stated = keys_and_times(&asked_for, &batch)?;
-            let candidates = only_times(&stated, received);
-            let mut stored = BTreeSet::new();
+            let (candidates, schema) = (candidates(&stated, received), ViewSchema::of(&asked_for));
+            let (mut edited_keys, mut repeated_keys) = (BTreeSet::new(), BTreeSet::new());
             for view in &versions {
-                stored.extend(stored_among(&replica, view, up_to, &candidates)?);
+                find_stored(&replica, view, up_to, &candidates, |key, stored, position, row| {
+                    // A row that is sent again must not overtake the later rows of its key.
+                    let is_repeated = view.id == asked_for.id
+                        && have_same_values(&schema, &stored.slice(position, 1), &batch.slice(row, 1));
+                    let keys = if is_repeated { &mut repeated_keys } else { &mut edited_keys };
+                    keys.insert(key);
+                })?;
             }
-            Ok(EditedRows::of(&stated, &stored, received))
+            Ok(EditedRows::of(&stated, &(&edited_keys - &repeated_keys), received))
         })
         .await?
     }
 }
 
 impl EditedRows {
-    /// `stated` has the key and time of each row. `edited_keys` are those whose only time is stored.
+    /// `stated` has the key and time of each row. `edited_keys` are those of the edited rows.
     fn of(
         stated: &[(EntityKey, TimestampUs)],
         edited_keys: &BTreeSet<EntityKey>,
@@ -126,41 +137,53 @@ impl EditedRows {
     }
 }
 
-/// The keys that state one time, with that time. A batch with several times for a key has its history, whose order depends on them.
-fn only_times(
-    stated: &[(EntityKey, TimestampUs)],
-    received: TimestampUs,
-) -> BTreeMap<EntityKey, TimestampUs> {
-    let mut times: BTreeMap<&EntityKey, Option<TimestampUs>> = BTreeMap::new();
-    for (key, time) in stated.iter().filter(|(_, time)| *time != received) {
-        let only = times.entry(key).or_insert(Some(*time));
-        *only = only.filter(|first| first == time);
+/// The keys that state one time, with that time and their last row. A batch with several times for a key has its history, whose order
+/// depends on them.
+fn candidates(stated: &[(EntityKey, TimestampUs)], received: TimestampUs) -> Candidates {
+    let mut last_rows: BTreeMap<&EntityKey, Option<(TimestampUs, usize)>> = BTreeMap::new();
+    for (row, (key, time)) in stated.iter().enumerate().filter(|(_, (_, time))| *time != received) {
+        let last = last_rows.entry(key).or_insert(Some((*time, row)));
+        *last = last.filter(|(first, _)| first == time).map(|_| (*time, row));
     }
-    times.into_iter().filter_map(|(key, time)| Some((key.clone(), time?))).collect()
+    last_rows.into_iter().filter_map(|(key, last)| Some((key.clone(), last?))).collect()
 }
 
-/// Returns those of some keys that have a row at their time. Blocks.
-fn stored_among(
+/// Calls `found` for each stored row with the key and time of a candidate. It gets that key, the stored columns, and the position of the
+/// stored row and of the candidate. Blocks.
+fn find_stored(
     replica: &Replica,
     view: &ViewDefinition,
     up_to: TimestampUs,
-    times: &BTreeMap<EntityKey, TimestampUs>,
-) -> Result<Vec<EntityKey>> {
-    let mut stored = Vec::new();
-    let Some((min, max)) = times.values().min().zip(times.values().max()) else { return Ok(stored) };
+    candidates: &Candidates,
+    mut found: impl FnMut(EntityKey, &RecordBatch, usize, usize),
+) -> Result<()> {
+    let times = || candidates.values().map(|(time, _)| *time);
+    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(()) };
     let wanted = WantedRows {
-        keys: Some(times.keys().cloned().collect()),
-        event_times: TimeRange { min: *min, max: *max },
+        keys: Some(candidates.keys().cloned().collect()),
+        event_times: TimeRange { min, max: TimestampUs(max.0.saturating_add(MILLISECOND_US)) },
         ..WantedRows::EVERYTHING
     };
     let rows = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
-    let columns: Vec<usize> = (0..=ViewSchema::of(view).event_time()).collect();
+    let columns: Vec<usize> = (0..ViewSchema::of(view).arrow().fields().len()).collect();
     rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
-        let found = keys_and_times(view, &batch)?.into_iter();
-        stored.extend(found.filter(|(key, time)| times.get(key) == Some(time)).map(|(key, _)| key));
+        for (position, (key, time)) in keys_and_times(view, &batch)?.into_iter().enumerate() {
+            // Some clients, such as those in JavaScript, keep only milliseconds.
+            let truncated = TimestampUs(time.0.saturating_sub(time.0.rem_euclid(MILLISECOND_US)));
+            if let Some((stated, row)) = candidates.get(&key)
+                && [time, truncated].contains(stated)
+            {
+                found(key, &batch, position, *row);
+            }
+        }
         Ok(())
-    })?;
-    Ok(stored)
+    })
+}
+
+/// Whether two rows in the columns of a view are equal after their event times.
+fn have_same_values(schema: &ViewSchema, one: &RecordBatch, other: &RecordBatch) -> bool {
+    let mut pairs = one.columns().iter().zip(other.columns()).skip(schema.event_time() + 1);
+    pairs.all(|(left, right)| left.to_data() == right.to_data())
 }
 
 fn keys_and_times(view: &ViewDefinition, rows: &RecordBatch) -> Result<Vec<(EntityKey, TimestampUs)>> {
