@@ -215,7 +215,9 @@ def test_too_many_groups_are_refused_and_never_cut_off(cinema: Related) -> None:
 
     store.push("ratings", pa.Table.from_pylist(rows[-1:], RATING))
     for read in reads("taste") + reads("history"):
-        with pytest.raises(lineate.LineateError, match=r"`seen_3d` of stats@v1 .* has more than 10000 groups") as refusal:
+        with pytest.raises(
+            lineate.LineateError, match=r"`seen_3d` of stats@v1 .* has more than 10000 groups"
+        ) as refusal:
             read().to_arrow()
         # A consumer of a share can get this error, so it must not name a column of the events.
         assert "movie_id" not in str(refusal.value)

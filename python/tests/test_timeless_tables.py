@@ -8,8 +8,9 @@ from datetime import datetime, timezone
 
 import lineate
 import pytest
+from program import serving
 from routes import Routes
-from stock import serving
+
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
