@@ -11,7 +11,6 @@ import pytest
 from program import serving
 from routes import Routes
 
-
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 PRODUCTS = lineate.View("products", lineate.Entity("product", {"id": "int64"}), {"price": "int64"}, event_time="")
