@@ -135,7 +135,7 @@ WORKLOADS = {
         "Very many loads",
         "Processor times of the server. The earlier loads are empty files in 20 versions of one view.",
         "ageing --only loads",
-        {"loads": (1_000_000, 1_000)},
+        {"loads": (100_000, 1_000)},
         (SQL,),
     ),
 }

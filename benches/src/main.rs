@@ -54,8 +54,8 @@ struct Cli {
 enum Command {
     /// Measures what was not measured for this program yet, and writes benches/REPORT.md, its chart and the table of the README
     ///
-    /// All of it takes two to three hours. The page is written after each workload, and can be made in several runs: the last result of
-    /// each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
+    /// All of it takes about four hours on two cores. The page is written after each workload, and can be made in several runs: the last
+    /// result of each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
     /// standard error.
     Report(ReportArguments),
     /// Tries almost everything once and tiny, in a few minutes: whether it works, not how fast
@@ -179,11 +179,7 @@ async fn write_report(arguments: ReportArguments) -> Result<()> {
         flights,
         generated: arguments.generated,
         results: Some(results),
-        usual: Workload::value_variants()
-            .iter()
-            .copied()
-            .filter(|one| *one != Workload::AgeingLoads)
-            .collect(),
+        usual: Workload::value_variants().to_vec(),
         output: arguments.output.unwrap_or_else(|| root.join(REPORT)),
     };
     run(root, &arguments.shared, plan).await

@@ -183,7 +183,7 @@ pub enum Workload {
     Ageing,
     /// Stores with many erasures, results of checks, and predictions.
     AgeingRecords,
-    /// A store with a million loads. It can take two hours, so it runs only if it is named.
+    /// A store with 100,000 loads.
     AgeingLoads,
 }
 
