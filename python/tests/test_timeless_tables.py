@@ -192,11 +192,32 @@ def test_an_edited_row_may_have_lost_its_microseconds(shared):
     assert (prices(shared, "rounded", LONG_AGO.replace(second=1)), prices(shared, "rounded")) == ([1, None], [2, None])
 
 
-def test_an_edit_that_is_pushed_as_by_feast_changes_no_earlier_label(tmp_path):
+def test_an_edit_may_return_to_a_value_that_was_corrected(shared):
+    define(shared, "returned")
+    shared.ingest("returned", rows(1))
+    [read] = shared.sql("SELECT * FROM returned").to_arrow().to_pylist()
+    shared.push("returned", read | {"price": 7}, columns={"event_time": "event_time"})
+    shared.push("returned", read)
+    assert (prices(shared, "returned", LONG_AGO), prices(shared, "returned")) == ([7, None], [1, None])
+
+
+@pytest.mark.parametrize(("name", "price", "latest"), [("repeated_in_v1", 1, 2), ("edited_in_v1", 3, 3)])
+def test_a_row_that_only_an_earlier_version_stores_is_compared_with_that(shared, name, price, latest):
+    define(shared, name)
+    shared.ingest(name, rows(1))
+    [read] = shared.sql(f"SELECT * FROM {name}").to_arrow().to_pylist()
+    shared.push(name, rows(2))
+    shared.apply(replace(PRODUCTS, name=name, features={"price": "float64"}), yes=True, quiet=True)
+    shared.push(name, read | {"price": price})
+    assert (prices(shared, name, LONG_AGO), prices(shared, name)) == ([1, None], [latest, None])
+
+
+@pytest.mark.parametrize("column", ["event_time", "event_timestamp"])
+def test_an_edit_that_is_pushed_as_by_feast_changes_no_earlier_label(tmp_path, column):
     with serving(tmp_path) as server, lineate.connect(server.address) as store:
         define(store, "feasted")
         store.ingest("feasted", rows(1))
-        edited = {"id": [0], "price": [2], "event_time": ["1900-01-01T00:00:00Z"]}
+        edited = {"id": [0], "price": [2], column: ["1900-01-01T00:00:00Z"]}
         with closing(Routes(server.address, server.directory)) as routes:
             routes.post("/push", json.dumps({"feature_view_name": "feasted", "df": edited}))
         assert (prices(store, "feasted", LONG_AGO), prices(store, "feasted")) == ([1, None], [2, None])

@@ -21,8 +21,8 @@ use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
-use super::{InputRows, Pusher, canonical, first_rows::keys_of};
-use crate::{Result, work::low_priority::spawn_computation};
+use super::{InputRows, Pusher, Target, canonical, first_rows::keys_of};
+use crate::{Result, work::low_priority::spawn_computation, write::earlier_version::EarlierVersion};
 
 const LEFT_OUT: &str = "`event_time` is left out of rows that are edited copies of stored ones, so they count from now on; to \
                         change earlier labels, load the rows, or push them with `--column event_time=event_time`";
@@ -68,26 +68,28 @@ impl Pusher {
         }
 
         // The rows may have been read from any version that gets them.
-        let asked_for = target.view.clone();
-        let versions = self.targets.iter().map(|target| &target.view);
-        let versions: Vec<ViewDefinition> =
-            versions.filter(|view| view.is_timeless() && view.keys == asked_for.keys).cloned().collect();
+        let (asked_for, input) = (target.view.clone(), rows.clone());
+        let is_alike = |other: &&Target| other.view.is_timeless() && other.view.keys == asked_for.keys;
+        let earlier_versions: Vec<Target> = self.targets.iter().skip(1).filter(is_alike).cloned().collect();
         let (replica, up_to) = (self.replica.clone(), self.replica.commands.read_now().await?);
         // Not with low priority, because it locks the rows.
         spawn_blocking(move || {
             let stated = keys_and_times(&asked_for, &batch)?;
-            let (candidates, schema) = (candidates(&stated, received), ViewSchema::of(&asked_for));
-            let (mut edited_keys, mut repeated_keys) = (BTreeSet::new(), BTreeSet::new());
-            for view in &versions {
-                find_stored(&replica, view, up_to, &candidates, |key, stored, position, row| {
-                    // A row that is sent again must not overtake the later rows of its key.
-                    let is_repeated = view.id == asked_for.id
-                        && have_same_values(&schema, &stored.slice(position, 1), &batch.slice(row, 1));
-                    let keys = if is_repeated { &mut repeated_keys } else { &mut edited_keys };
-                    keys.insert(key);
-                })?;
+            let candidates = candidates(&stated, received);
+            let mut has_other_values = compare_stored(&replica, &asked_for, up_to, &candidates, &batch)?;
+            // The first version that stores a row decides about it.
+            for Target { view, intake, earlier } in &earlier_versions {
+                let converted = canonical(&intake.anew().written_at(received), input.clone(), first_row)
+                    .map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?
+                    .into_batch();
+                for (key, differs) in compare_stored(&replica, view, up_to, &candidates, &converted)? {
+                    has_other_values.entry(key).or_insert(differs);
+                }
             }
-            Ok(EditedRows::of(&stated, &(&edited_keys - &repeated_keys), received))
+            // A row that is sent again keeps its time, so that it does not overtake the later rows of its key.
+            let edited_keys: BTreeSet<EntityKey> =
+                has_other_values.into_iter().filter_map(|(key, differs)| differs.then_some(key)).collect();
+            Ok(EditedRows::of(&stated, &edited_keys, received))
         })
         .await?
     }
@@ -148,36 +150,40 @@ fn candidates(stated: &[(EntityKey, TimestampUs)], received: TimestampUs) -> Can
     last_rows.into_iter().filter_map(|(key, last)| Some((key.clone(), last?))).collect()
 }
 
-/// Calls `found` for each stored row with the key and time of a candidate. It gets that key, the stored columns, and the position of the
-/// stored row and of the candidate. Blocks.
-fn find_stored(
+/// For each candidate whose key and time a view stores, returns whether the stored values differ from those in `pushed`, which has the
+/// columns of that view. Versions of a row that were corrected later do not count. Blocks.
+fn compare_stored(
     replica: &Replica,
     view: &ViewDefinition,
     up_to: TimestampUs,
     candidates: &Candidates,
-    mut found: impl FnMut(EntityKey, &RecordBatch, usize, usize),
-) -> Result<()> {
+    pushed: &RecordBatch,
+) -> Result<BTreeMap<EntityKey, bool>> {
+    let mut has_other_values = BTreeMap::new();
     let times = || candidates.values().map(|(time, _)| *time);
-    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(()) };
+    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(has_other_values) };
     let wanted = WantedRows {
         keys: Some(candidates.keys().cloned().collect()),
         event_times: TimeRange { min, max: TimestampUs(max.0.saturating_add(MILLISECOND_US)) },
         ..WantedRows::EVERYTHING
     };
     let rows = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
-    let columns: Vec<usize> = (0..ViewSchema::of(view).arrow().fields().len()).collect();
-    rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+    let schema = ViewSchema::of(view);
+    let columns: Vec<usize> = (0..schema.arrow().fields().len()).collect();
+    rows.events_at(TimestampUs::MAX).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
         for (position, (key, time)) in keys_and_times(view, &batch)?.into_iter().enumerate() {
             // Some clients, such as those in JavaScript, keep only milliseconds.
             let truncated = TimestampUs(time.0.saturating_sub(time.0.rem_euclid(MILLISECOND_US)));
             if let Some((stated, row)) = candidates.get(&key)
                 && [time, truncated].contains(stated)
             {
-                found(key, &batch, position, *row);
+                let differs = !have_same_values(&schema, &batch.slice(position, 1), &pushed.slice(*row, 1));
+                *has_other_values.entry(key).or_insert(true) &= differs;
             }
         }
         Ok(())
-    })
+    })?;
+    Ok(has_other_values)
 }
 
 /// Whether two rows in the columns of a view are equal after their event times.
