@@ -20,7 +20,8 @@ DRIVERS = """driverId,driverRef,code,dob,nationality
 2,michael,MSC,1969-01-03,German
 3,mick,MSC,1999-03-22,German
 """
-HOLDING = """entities: [{name: product, keys: [{name: id, type: int64}]}]
+HOLDING = """project: main
+entities: [{name: product, keys: [{name: id, type: int64}]}]
 views:
   - name: products
     entity: product
