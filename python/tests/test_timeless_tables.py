@@ -213,15 +213,48 @@ def test_a_row_that_only_an_earlier_version_stores_is_compared_with_that(shared,
     assert (prices(shared, name, LONG_AGO), prices(shared, name)) == ([1, None], [latest, None])
 
 
-@pytest.mark.parametrize("column", ["event_time", "event_timestamp"])
-def test_an_edit_that_is_pushed_as_by_feast_changes_no_earlier_label(tmp_path, column):
+def test_a_value_for_a_feature_of_a_new_version_is_an_edit(shared):
+    define(shared, "stocked")
+    shared.ingest("stocked", rows(1))
+    [read] = shared.sql("SELECT * FROM stocked").to_arrow().to_pylist()
+    newer = replace(PRODUCTS, name="stocked", features={"price": "float64", "stock": "int64"})
+    shared.apply(newer, yes=True, quiet=True)
+    shared.push("stocked", read | {"stock": 5})
+    [stored] = shared.sql("SELECT stock, event_time FROM stocked__history").to_arrow().to_pylist()
+    assert (stored["stock"], stored["event_time"] > LONG_AGO) == (5, True)
+
+
+def test_a_row_that_was_deleted_for_all_labels_comes_back_from_now_on(shared):
+    define(shared, "undeleted")
+    shared.ingest("undeleted", rows(1))
+    [read] = shared.sql("SELECT * FROM undeleted").to_arrow().to_pylist()
+    shared.push("undeleted", read | {"__deleted": True}, columns={"event_time": "event_time"})
+    shared.push("undeleted", read | {"price": 9})
+    assert (prices(shared, "undeleted", LONG_AGO), prices(shared, "undeleted")) == ([None, None], [9, None])
+
+    # A deletion that is sent again does not overtake that row.
+    shared.push("undeleted", read | {"__deleted": True})
+    assert prices(shared, "undeleted") == [9, None]
+
+
+def test_an_edit_that_is_pushed_as_by_feast_changes_no_earlier_label(tmp_path):
     with serving(tmp_path) as server, lineate.connect(server.address) as store:
         define(store, "feasted")
         store.ingest("feasted", rows(1))
-        edited = {"id": [0], "price": [2], column: ["1900-01-01T00:00:00Z"]}
+        edited = {"id": [0], "price": [2], "event_time": ["1900-01-01T00:00:00Z"]}
         with closing(Routes(server.address, server.directory)) as routes:
             routes.post("/push", json.dumps({"feature_view_name": "feasted", "df": edited}))
         assert (prices(store, "feasted", LONG_AGO), prices(store, "feasted")) == ([1, None], [2, None])
+
+
+def test_the_times_that_a_client_of_feast_chooses_are_kept(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        define(store, "daily")
+        with closing(Routes(server.address, server.directory)) as routes:
+            for price in (1, 2, 1):
+                sent = {"id": [0], "price": [price], "event_timestamp": ["2020-01-01T00:00:00Z"]}
+                routes.post("/push", json.dumps({"feature_view_name": "daily", "df": sent}))
+                assert prices(store, "daily") == [price, None]
 
 
 def test_a_push_corrects_a_held_row(place):

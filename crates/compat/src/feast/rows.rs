@@ -95,9 +95,6 @@ async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Re
     trace::about("view", view.as_str());
     let view = VersionedName { name: view, version: None };
     let definition = catalog::view(app, Some(project), &view)?;
-    if definition.is_timeless() {
-        give_event_time_its_own_name(&definition, &mut df);
-    }
     let (columns, intake) = (time_columns(&definition, &df), Intake::new(&definition));
     let mut reading = Reading { columns: columns.clone(), is_strict: false };
     if definition.is_timeless() {
@@ -138,17 +135,6 @@ async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Re
     let rows = blocking(move || Ok(lines(&decoded, bytes))).await?;
     RequestMemory::current().shrink_to(bytes);
     push::write_batch(app, &pusher, InputRows::Ndjson(rows.into()), 0).await.map(drop)
-}
-
-/// Renames the column with the event time, so that it is read without being named. If it is also a feature, it is copied.
-fn give_event_time_its_own_name(view: &ViewDefinition, df: &mut Arc<Columns>) {
-    let own_name = view.event_time.to_string();
-    let Some(sent) = time_columns(view, df).remove(&own_name).filter(|sent| *sent != own_name) else {
-        return;
-    };
-    let df = Arc::make_mut(df);
-    let times = if view.feature(&sent).is_some() { df.get(&sent).cloned() } else { df.remove(&sent) };
-    df.extend(times.map(|times| (own_name, times)));
 }
 
 /// The columns with the times of a view. Feast's own client has names for them that do not depend on the view.

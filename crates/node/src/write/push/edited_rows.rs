@@ -83,7 +83,9 @@ impl Pusher {
                     .map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?
                     .into_batch();
                 for (key, differs) in compare_stored(&replica, view, up_to, &candidates, &converted)? {
-                    has_other_values.entry(key).or_insert(differs);
+                    let row = candidates.get(&key).map(|(_, row)| *row);
+                    let adds_value = row.is_some_and(|row| has_added_value(&asked_for, view, &batch, row));
+                    has_other_values.entry(key).or_insert(differs || adds_value);
                 }
             }
             // A row that is sent again keeps its time, so that it does not overtake the later rows of its key.
@@ -159,9 +161,8 @@ fn compare_stored(
     candidates: &Candidates,
     pushed: &RecordBatch,
 ) -> Result<BTreeMap<EntityKey, bool>> {
-    let mut has_other_values = BTreeMap::new();
     let times = || candidates.values().map(|(time, _)| *time);
-    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(has_other_values) };
+    let Some((min, max)) = times().min().zip(times().max()) else { return Ok(BTreeMap::new()) };
     let wanted = WantedRows {
         keys: Some(candidates.keys().cloned().collect()),
         event_times: TimeRange { min, max: TimestampUs(max.0.saturating_add(MILLISECOND_US)) },
@@ -170,20 +171,42 @@ fn compare_stored(
     let rows = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
     let schema = ViewSchema::of(view);
     let columns: Vec<usize> = (0..schema.arrow().fields().len()).collect();
-    rows.events_at(TimestampUs::MAX).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
-        for (position, (key, time)) in keys_and_times(view, &batch)?.into_iter().enumerate() {
-            // Some clients, such as those in JavaScript, keep only milliseconds.
-            let truncated = TimestampUs(time.0.saturating_sub(time.0.rem_euclid(MILLISECOND_US)));
-            if let Some((stated, row)) = candidates.get(&key)
-                && [time, truncated].contains(stated)
-            {
-                let differs = !have_same_values(&schema, &batch.slice(position, 1), &pushed.slice(*row, 1));
-                *has_other_values.entry(key).or_insert(true) &= differs;
+    let compare = |rows: &ViewRows, differs: &dyn Fn(&RecordBatch, usize) -> bool| -> Result<_> {
+        let mut found = BTreeMap::new();
+        rows.read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+            for (position, (key, time)) in keys_and_times(view, &batch)?.into_iter().enumerate() {
+                // Some clients, such as those in JavaScript, keep only milliseconds.
+                let truncated = TimestampUs(time.0.saturating_sub(time.0.rem_euclid(MILLISECOND_US)));
+                if let Some((stated, row)) = candidates.get(&key)
+                    && [time, truncated].contains(stated)
+                {
+                    *found.entry(key).or_insert(true) &= differs(&batch.slice(position, 1), *row);
+                }
             }
-        }
-        Ok(())
-    })?;
+            Ok(())
+        })?;
+        Ok(found)
+    };
+    // Each stored row is first taken for a deleted one, which only another deletion repeats.
+    let is_deletion = pushed.column(schema.deleted()).as_boolean();
+    let mut has_other_values = compare(&rows, &|_, row| is_deletion.is_null(row) || !is_deletion.value(row))?;
+    // Those that are not deleted have a version that counts.
+    let differs =
+        |stored: &RecordBatch, row: usize| !have_same_values(&schema, stored, &pushed.slice(row, 1));
+    has_other_values.extend(compare(&rows.events_at(TimestampUs::MAX), &differs)?);
     Ok(has_other_values)
+}
+
+/// Whether a row of the newest version has a value for a feature that an earlier version lacks.
+fn has_added_value(
+    newest: &ViewDefinition,
+    earlier: &ViewDefinition,
+    rows: &RecordBatch,
+    row: usize,
+) -> bool {
+    let names = newest.features.iter().map(|feature| feature.name.as_str());
+    let added = names.filter(|name| earlier.feature(name).is_none());
+    added.filter_map(|name| rows.column_by_name(name)).any(|column| column.is_valid(row))
 }
 
 /// Whether two rows in the columns of a view are equal after their event times.
