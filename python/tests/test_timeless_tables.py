@@ -219,9 +219,11 @@ def test_a_value_for_a_feature_of_a_new_version_is_an_edit(shared):
     [read] = shared.sql("SELECT * FROM stocked").to_arrow().to_pylist()
     newer = replace(PRODUCTS, name="stocked", features={"price": "float64", "stock": "int64"})
     shared.apply(newer, yes=True, quiet=True)
-    shared.push("stocked", read | {"stock": 5})
-    [stored] = shared.sql("SELECT stock, event_time FROM stocked__history").to_arrow().to_pylist()
-    assert (stored["stock"], stored["event_time"] > LONG_AGO) == (5, True)
+    renamed = {"price": "float64", "inventory": lineate.Feature("int64", was="stock")}
+    shared.apply(replace(newer, features=renamed), yes=True, quiet=True)
+    shared.push("stocked", read | {"inventory": 5})
+    [stored] = shared.sql("SELECT inventory, event_time FROM stocked__history").to_arrow().to_pylist()
+    assert (stored["inventory"], stored["event_time"] > LONG_AGO) == (5, True)
 
 
 def test_a_row_that_was_deleted_for_all_labels_comes_back_from_now_on(shared):
@@ -234,6 +236,10 @@ def test_a_row_that_was_deleted_for_all_labels_comes_back_from_now_on(shared):
 
     # A deletion that is sent again does not overtake that row.
     shared.push("undeleted", read | {"__deleted": True})
+    assert prices(shared, "undeleted") == [9, None]
+    newer = replace(PRODUCTS, name="undeleted", features={"price": "float64", "stock": "int64"})
+    shared.apply(newer, yes=True, quiet=True)
+    shared.push("undeleted", read | {"stock": 5, "__deleted": True})
     assert prices(shared, "undeleted") == [9, None]
 
 
@@ -255,6 +261,16 @@ def test_the_times_that_a_client_of_feast_chooses_are_kept(tmp_path):
                 sent = {"id": [0], "price": [price], "event_timestamp": ["2020-01-01T00:00:00Z"]}
                 routes.post("/push", json.dumps({"feature_view_name": "daily", "df": sent}))
                 assert prices(store, "daily") == [price, None]
+
+
+def test_a_feature_may_have_the_name_that_feast_gives_to_times(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        view = replace(PRODUCTS, name="launched", features={"event_timestamp": "timestamp"})
+        store.apply(lineate.Service("launched", [view]), quiet=True)
+        sent = {"id": [0], "event_timestamp": [LONG_AGO.isoformat()]}
+        with closing(Routes(server.address, server.directory)) as routes:
+            routes.post("/push", json.dumps({"feature_view_name": "launched", "df": sent}))
+        assert store.get("launched", {"id": 0})[0]["launched__event_timestamp"] == LONG_AGO
 
 
 def test_a_push_corrects_a_held_row(place):

@@ -99,7 +99,8 @@ async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Re
     let mut reading = Reading { columns: columns.clone(), is_strict: false };
     if definition.is_timeless() {
         // Naming the column would let a row that was read and edited change earlier labels.
-        reading.columns.retain(|column, sent| column != sent);
+        // A feature with Feast's name for the time is no event time.
+        reading.columns.retain(|column, sent| column != sent && definition.feature(sent).is_none());
     }
     for (column, spelling) in tags::spellings(app, NodeKind::View, project, &view.name).await? {
         let is_key = definition.keys.iter().any(|key| key.name.as_str() == column);

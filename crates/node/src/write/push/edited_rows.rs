@@ -189,7 +189,7 @@ fn compare_stored(
     };
     // Each stored row is first taken for a deleted one, which only another deletion repeats.
     let is_deletion = pushed.column(schema.deleted()).as_boolean();
-    let mut has_other_values = compare(&rows, &|_, row| is_deletion.is_null(row) || !is_deletion.value(row))?;
+    let mut has_other_values = compare(&rows, &|_, row| !is_deletion.value(row))?;
     // Those that are not deleted have a version that counts.
     let differs =
         |stored: &RecordBatch, row: usize| !have_same_values(&schema, stored, &pushed.slice(row, 1));
@@ -197,16 +197,17 @@ fn compare_stored(
     Ok(has_other_values)
 }
 
-/// Whether a row of the newest version has a value for a feature that an earlier version lacks.
+/// Whether a row of the newest version has a value for a feature that an earlier version lacks. A deletion has none.
 fn has_added_value(
     newest: &ViewDefinition,
     earlier: &ViewDefinition,
     rows: &RecordBatch,
     row: usize,
 ) -> bool {
-    let names = newest.features.iter().map(|feature| feature.name.as_str());
-    let added = names.filter(|name| earlier.feature(name).is_none());
-    added.filter_map(|name| rows.column_by_name(name)).any(|column| column.is_valid(row))
+    let is_deletion = rows.column(ViewSchema::of(newest).deleted()).as_boolean().value(row);
+    let added = newest.features.iter().filter(|feature| earlier.feature(feature.name.as_str()).is_none());
+    let mut columns = added.filter_map(|feature| rows.column_by_name(feature.column.as_str()));
+    !is_deletion && columns.any(|column| column.is_valid(row))
 }
 
 /// Whether two rows in the columns of a view are equal after their event times.
