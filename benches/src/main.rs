@@ -54,7 +54,7 @@ struct Cli {
 enum Command {
     /// Measures what was not measured for this program yet, and writes benches/REPORT.md, its chart and the table of the README
     ///
-    /// All of it takes about four hours on two cores. The page is written after each workload, and can be made in several runs: the last
+    /// All of it takes several hours on two cores. The page is written after each workload, and can be made in several runs: the last
     /// result of each workload is kept in benches/results. With --output, the checkout is left alone. Goals and whether they are met go to
     /// standard error.
     Report(ReportArguments),
