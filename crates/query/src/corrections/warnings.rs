@@ -7,17 +7,20 @@ use datafusion::{
         DFSchema, ScalarValue,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
+    config::ConfigOptions,
     error::Result as EngineResult,
     logical_expr::{
         BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast, utils::merge_schema,
     },
-    optimizer::analyzer::type_coercion::TypeCoercionRewriter,
+    optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
 };
 use lineate_node::sql::WRONG_VALUES;
+use lineate_types::Revision;
 
 use super::{
+    Rules,
     relational::{confused_names, has_merged_keys},
-    scalar::{chain_of, is_comparison, is_json_field},
+    scalar::{ChooseTypes, chain_of, constant_arithmetic, is_comparison, is_json_field},
 };
 
 const DIVISION: &str =
@@ -27,6 +30,7 @@ const MERGED_KEYS: &str = "if a subquery compares two values that differ only in
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `coalesce(CAST(doc ->> 'a' AS DOUBLE), 0)`";
 const ORDER_OF_TEXTS: &str = "a field of JSON is ordered as a text here, so 12 is less than 7; write `CAST(doc ->> 'a' AS DOUBLE)` for numbers, or `AS VARCHAR` if it has texts";
+const INEXACT_CONSTANTS: &str = "arithmetic on constants uses floats here, so a decimal 0.07 is greater than `0.06 + 0.01`; write the result as one number, such as `0.07`";
 const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `list[1]` for the first item";
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.
@@ -37,6 +41,9 @@ pub(crate) fn of_written(written: Expr, schema: &DFSchema) -> EngineResult<BTree
         .exists(|part| Ok(ordered_values(part).into_iter().any(is_json_field) && is_text(part, schema)))?
     {
         found.insert(ORDER_OF_TEXTS.to_owned());
+    }
+    if written.clone().transform_down(|part| Ok(constant_arithmetic::correct(part, schema)))?.transformed {
+        found.insert(INEXACT_CONSTANTS.to_owned());
     }
     // A query needs no such warning, because it fails as a whole.
     let marked = without_casts(written).and_then(coerced);
@@ -111,6 +118,27 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
         })
     })?;
     Ok(found)
+}
+
+/// The warning if an ad hoc query would compute other constants than a derived view does. It takes the plan before its analysis.
+pub(crate) fn of_constants(written: &LogicalPlan, revision: Revision) -> EngineResult<Option<String>> {
+    let mut has_inexact = false;
+    written.apply_with_subqueries(|operator| {
+        operator.apply_expressions(|expression| {
+            has_inexact |= expression.exists(|part| Ok(constant_arithmetic::is_inexact(part)))?;
+            Ok(TreeNodeRecursion::Continue)
+        })
+    })?;
+    // The first revision cuts a double to 15 places before it compares it with a decimal.
+    if !has_inexact || revision.is_first() {
+        return Ok(None);
+    }
+    // Only the final types say whether it is compared with a decimal.
+    let typed = |is_ad_hoc| {
+        let rules = Rules { is_ad_hoc, ..Rules::of(revision) };
+        ChooseTypes(rules).analyze(written.clone(), &ConfigOptions::default()).ok()
+    };
+    Ok((typed(true) != typed(false)).then(|| INEXACT_CONSTANTS.to_owned()))
 }
 
 /// The warning if a plan orders fields of JSON as texts. It takes the plan before its analysis, which adds casts.

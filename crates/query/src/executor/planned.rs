@@ -172,6 +172,7 @@ impl Planned {
         )?;
         let mut found = warnings::of_plan(&analyzed)?;
         found.extend(warnings::of_ordered_fields(&self.plan)?);
+        found.extend(warnings::of_constants(&self.plan, self.session.revision)?);
         Ok(found)
     }
 

@@ -5,6 +5,7 @@
 
 mod arithmetic;
 mod bits;
+pub(super) mod constant_arithmetic;
 mod constants;
 pub(super) mod decimals;
 mod exact_constants;
@@ -181,6 +182,9 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
         |mut part| {
             if rules.compare_text_as_numbers() {
                 part = text_numbers::compare_choices(part, schema);
+            }
+            if rules.is_ad_hoc {
+                part = constant_arithmetic::correct(part, schema).data;
             }
             float_literals::narrow(part, schema, rules)
         },

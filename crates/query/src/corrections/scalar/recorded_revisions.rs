@@ -40,7 +40,7 @@ impl RevisionEngine {
         let states = [false, true].map(|is_wide| {
             let config = statement::config().with_target_partitions(1);
             let functions = SessionStateDefaults::default_scalar_functions();
-            let state = for_statements(Rules { revision, is_wide }, config, functions)
+            let state = for_statements(Rules { is_wide, ..Rules::of(revision) }, config, functions)
                 .with_table_function_list(SessionStateDefaults::default_table_functions());
             let context = SessionContext::new_with_state(state.build());
             context.register_batch("v", row.clone()).expect("a table");

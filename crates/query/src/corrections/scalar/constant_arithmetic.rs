@@ -1,0 +1,179 @@
+//! Computes arithmetic on constants exactly, if its result is compared with a decimal. As doubles, `0.06 + 0.01` is less than 0.07, so
+//! `discount <= 0.06 + 0.01` would lose the rows with that discount.
+//!
+//! No revision has this correction, because it would change the values of stored definitions. Ad hoc queries get it, including those
+//! of checks and monitors, and `apply` warns about a definition that it would change.
+
+use std::iter;
+
+use arrow::datatypes::DataType;
+use datafusion::{
+    common::{DFSchema, ScalarValue, tree_node::Transformed},
+    logical_expr::{Expr, ExprSchemable, Operator, lit},
+};
+
+use super::{alternatives, compared, long_numbers::DOUBLE_DIGITS, mixed_numbers::arguments};
+
+/// Corrects the operands that a part compares. They are not coerced yet. It only counts as transformed if a constant gets another value.
+pub(crate) fn correct(mut part: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    let operands = compared(&mut part);
+    // Types are slow to find, so this is asked first.
+    let has_inexact = operands.iter().flat_map(|operand| choices(operand)).any(is_inexact);
+    if !has_inexact || !operands.iter().any(|it| is_decimal(it, schema)) {
+        return Transformed::no(part);
+    }
+    operands.into_iter().for_each(make_exact);
+    Transformed::yes(part)
+}
+
+/// Whether a value is arithmetic on constants for which doubles miss the exact result.
+pub(crate) fn is_inexact(value: &Expr) -> bool {
+    corrected_result(value).is_some()
+}
+
+/// The values that an operand can return: those of a `CASE`, a `coalesce` and the like, or else the operand itself.
+fn choices(operand: &Expr) -> Vec<&Expr> {
+    match alternatives(operand) {
+        none if none.is_empty() => vec![operand],
+        some => some.into_iter().flat_map(choices).collect(),
+    }
+}
+
+/// Whether an operand returns decimals, and no floats except constants. Until it is coerced, a `CASE` has the type of its first branch.
+fn is_decimal(operand: &Expr, schema: &DFSchema) -> bool {
+    let typed = |choice| Some((choice, Expr::get_type(choice, schema).ok()?));
+    let choices: Vec<(&Expr, DataType)> = choices(operand).into_iter().filter_map(typed).collect();
+    let is_constant = |choice: &Expr| Constant::of(choice, Constant::MOST_DEPTH).is_some();
+    choices.iter().any(|(_, found)| found.is_decimal())
+        && choices.iter().all(|(choice, found)| !found.is_floating() || is_constant(choice))
+}
+
+/// Replaces the arithmetic among the [`choices`] of an operand by its exact result.
+fn make_exact(operand: &mut Expr) {
+    if let Some(result) = corrected_result(operand) {
+        *operand = lit(result);
+    } else if !alternatives(operand).is_empty() {
+        arguments(operand).into_iter().for_each(make_exact);
+    }
+}
+
+/// The double that names the exact result of some arithmetic on constants. `None` if the engine computes that one, too, or if there is none.
+fn corrected_result(value: &Expr) -> Option<f64> {
+    if !matches!(value, Expr::BinaryExpr(_) | Expr::Negative(_)) {
+        return None;
+    }
+    let Constant { exact, double, is_float } = Constant::of(value, Constant::MOST_DEPTH)?;
+    let is_short = exact.digits.unsigned_abs().to_string().trim_end_matches('0').len() <= DOUBLE_DIGITS;
+    exact.to_double().filter(|result| is_float && is_short && *result != double)
+}
+
+/// The value of an expression that has only numbers and the four basic operators.
+struct Constant {
+    exact: ExactNumber,
+    /// What doubles give.
+    double: f64,
+    /// Whether the engine computes it with doubles. Integers and decimals are exact without this correction.
+    is_float: bool,
+}
+
+impl Constant {
+    /// Bounds the recursion, and keeps the search in a long chain of operators linear.
+    const MOST_DEPTH: u32 = 32;
+
+    fn of(value: &Expr, depth: u32) -> Option<Self> {
+        let depth = depth.checked_sub(1)?;
+        let (text, is_float) = match value {
+            Expr::Literal(ScalarValue::Float64(Some(number)), _) => (number.to_string(), true),
+            Expr::Literal(number, _) if number.data_type().is_integer() => (number.to_string(), false),
+            // A parameter can be a decimal.
+            Expr::Literal(ScalarValue::Decimal128(Some(digits), _, scale), _) => {
+                let exact = ExactNumber::new(*digits, u32::try_from(*scale).ok()?);
+                return Some(Self { exact, double: exact.to_double()?, is_float: false });
+            }
+            Expr::Negative(negated) => {
+                let Self { exact, double, is_float } = Self::of(negated, depth)?;
+                return Some(Self { exact: exact.negated()?, double: -double, is_float });
+            }
+            Expr::BinaryExpr(both) => {
+                let right = Self::of(&both.right, depth)?;
+                return Self::of(&both.left, depth)?.combined(both.op, &right);
+            }
+            _ => return None,
+        };
+        Some(Self { exact: ExactNumber::parse(&text)?, double: text.parse().ok()?, is_float })
+    }
+
+    fn combined(&self, operator: Operator, right: &Self) -> Option<Self> {
+        let is_float = self.is_float || right.is_float;
+        let (exact, double) = match operator {
+            Operator::Plus => (self.exact.plus(right.exact)?, self.double + right.double),
+            Operator::Minus => (self.exact.plus(right.exact.negated()?)?, self.double - right.double),
+            Operator::Multiply => (self.exact.times(right.exact)?, self.double * right.double),
+            Operator::Divide => {
+                // Without a float, only a whole quotient is exact: integers drop the fraction, and decimals round it.
+                let quotient = self.exact.divided_by(right.exact).filter(|it| is_float || it.places == 0)?;
+                (quotient, self.double / right.double)
+            }
+            _ => return None,
+        };
+        // Without a float the engine is exact, and only rounds when it converts the result.
+        Some(Self { exact, double: if is_float { double } else { exact.to_double()? }, is_float })
+    }
+}
+
+/// The number `digits / 10^places`. Its operations return `None` if their result does not fit.
+#[derive(Clone, Copy)]
+struct ExactNumber {
+    digits: i128,
+    places: u32,
+}
+
+impl ExactNumber {
+    /// Drops the zeros at the end of the fraction.
+    fn new(mut digits: i128, mut places: u32) -> Self {
+        while places > 0 && digits % 10 == 0 {
+            (digits, places) = (digits / 10, places - 1);
+        }
+        Self { digits, places }
+    }
+
+    /// Reads a number without an exponent.
+    fn parse(text: &str) -> Option<Self> {
+        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+        Some(Self::new(format!("{whole}{fraction}").parse().ok()?, u32::try_from(fraction.len()).ok()?))
+    }
+
+    fn to_double(self) -> Option<f64> {
+        format!("{}e-{}", self.digits, self.places).parse().ok()
+    }
+
+    /// Its digits if it is written with more places.
+    fn digits_with(self, places: u32) -> Option<i128> {
+        self.digits.checked_mul(10_i128.checked_pow(places - self.places)?)
+    }
+
+    fn negated(self) -> Option<Self> {
+        Some(Self { digits: self.digits.checked_neg()?, ..self })
+    }
+
+    fn plus(self, other: Self) -> Option<Self> {
+        let places = self.places.max(other.places);
+        Some(Self::new(self.digits_with(places)?.checked_add(other.digits_with(places)?)?, places))
+    }
+
+    fn times(self, other: Self) -> Option<Self> {
+        Some(Self::new(self.digits.checked_mul(other.digits)?, self.places.checked_add(other.places)?))
+    }
+
+    /// Also `None` if the quotient does not end, like that of 1 and 3.
+    fn divided_by(self, other: Self) -> Option<Self> {
+        // With equally many places, the quotient is that of the digits.
+        let places = self.places.max(other.places);
+        let (dividend, divisor) = (self.digits_with(places)?, other.digits_with(places)?);
+        // Each zero after the dividend is a place of the quotient. Add them until nothing remains.
+        let dividends = iter::successors(Some(dividend), |shorter| shorter.checked_mul(10));
+        let mut candidates = (0..i128::MAX.ilog10()).zip(dividends);
+        let (places, dividend) = candidates.find(|(_, dividend)| dividend.checked_rem(divisor) == Some(0))?;
+        Some(Self::new(dividend / divisor, places))
+    }
+}
