@@ -49,7 +49,7 @@ pub fn chart(workloads: &[(String, Option<&Part>)]) -> String {
             10.0,
             38.0,
             "start",
-            "Grey: the range includes 1. No line: one run. †: the client limits it. The scale is logarithmic.",
+            "Grey: the range includes 1. No line: no range. †: the client limits it. The scale is logarithmic.",
         ),
         text(
             10.0,

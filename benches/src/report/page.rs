@@ -17,18 +17,20 @@ $ cargo run --release -p lineate-bench -- report --only w1    # one workload
 ```
 
 This writes the page from the last [result](results) of each workload; do not edit it. The [conditions](#conditions) name the machine
-and the peers. [Performance](../docs/performance.md) describes the data and explains the figures.
+and the peers. [Performance](../docs/performance.md) explains the figures, and the
+[method](../docs/design/benchmarks.md) describes the data.
 
 - A figure is the median of the runs that its section names, with the least and the greatest in parentheses. A ratio is the
-  quotient of two medians, with the least and the greatest that two runs can give.
+  quotient of two medians, with the least and the greatest that two runs can give, unless its section compares pairs of runs.
 - Machines differ, so compare figures within one table. The load generator, the server and the peers share the processors. Processor
   time per operation is that of the server alone, user and system.
 - A **floor** is the same work without Lineate. A **peer** is another program on the same data.
 
 ## Beside peers
 
-A program is *ahead* if it is better in all runs. The chart shows the inverse of each ratio in which less is better.
-† marks a figure that the client limits, and a ratio with such a figure.
+A program is *ahead* if it is better in all runs. A ratio without a range compares just two figures, so a small lead says little there.
+The chart shows the inverse of each ratio in which less is better. In the workload `wide`, † marks a figure that the client limits, and a ratio
+with such a figure. Other workloads have no such marks, even if their client limits them.
 
 | what | ratio | ahead |
 |---|---:|---|

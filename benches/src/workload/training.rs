@@ -91,6 +91,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
             section.goals.extend(taken.speed(job.name, 2.0));
             section.goals.extend(taken.speed_of_command(job.name, 1.0));
             section.goals.extend(taken.speed_with_loads(job.name));
+            section.goals.extend(taken.memory_beside_leanest_peer(job.name));
         }
         section.tables.push(table(job, &taken)?);
         section.notes.extend(notes(job, &taken));
@@ -124,6 +125,7 @@ pub(super) async fn run_histories(
         taken.speed_of_command(name, wanted),
         taken.speed_with_loads(name),
         taken.memory(name),
+        taken.memory_beside_leanest_peer(name),
     ];
     Ok(Section {
         title: format!("Training set {name}"),
@@ -309,9 +311,13 @@ impl Taken {
 
     /// The fastest of the peers that agree with ours, and its seconds.
     fn fastest_peer(&self) -> Option<(&String, Spread)> {
+        self.best_peer(Answer::total_s)
+    }
+
+    /// Of the peers that agree with ours, the one with the least cost, and that cost.
+    fn best_peer(&self, cost: fn(&Answer) -> f64) -> Option<(&String, Spread)> {
         let agreeing = self.peers.iter().filter(|(engine, _)| !self.differences.contains(engine));
-        let peers =
-            agreeing.map(|(engine, answers)| (engine, Spread::of(answers.iter().map(Answer::total_s))));
+        let peers = agreeing.map(|(engine, answers)| (engine, Spread::of(answers.iter().map(cost))));
         peers.min_by(|(_, left), (_, right)| left.median.total_cmp(&right.median))
     }
 
@@ -328,6 +334,14 @@ impl Taken {
         let theirs = Spread::of(self.peers.get("DuckDB")?.iter().map(|answer| answer.peak_megabytes));
         let what = format!("training set {name}: memory, times DuckDB");
         (name == "W1").then(|| Goal::at_most(0.25, "x", what, ours.over(theirs)))
+    }
+
+    /// The goal for the memory, beside the peer that agrees with ours and needs the least.
+    fn memory_beside_leanest_peer(&self, name: &str) -> Option<Goal> {
+        let ours = Spread::of(self.made.iter().map(|made| made.created.peak_mb));
+        let (engine, theirs) = self.best_peer(|answer| answer.peak_megabytes)?;
+        let what = format!("training set {name}: memory, times {engine}, the peer with the least");
+        Some(Goal::at_most(1.0, "x", what, ours.over(theirs)))
     }
 }
 

@@ -42,7 +42,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         "Polars, streaming",
     ];
     let mut table = Table::new("Seconds, and times as fast as DuckDB", &columns);
-    let (mut of_loads, mut of_sets) = (Vec::new(), Vec::new());
+    let (mut of_loads, mut beside_duckdb, mut beside_polars) = (Vec::new(), Vec::new(), Vec::new());
     for (name, histories) in &Histories::VARIANTS {
         let (_, job) = bench.generate("variant", histories)?;
         let runs = if REPEATED.contains(name) { bench.scale.runs.min(MOST_RUNS) } else { 1 };
@@ -52,24 +52,21 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         let beside = |ours: Spread, theirs: Spread| {
             [cell(ours), figure(theirs.median), ratio(theirs.median, ours.median)]
         };
-        let polars =
-            peers.pop_first().map_or("fails".to_owned(), |(_, seconds)| figure(Spread::of(seconds).median));
+        let polars = peers.pop_first().map(|(_, seconds)| Spread::of(seconds));
         let cells = [(*name).to_owned(), runs.to_string()]
             .into_iter()
             .chain(beside(loads, sorts))
             .chain(beside(sets, joins));
-        table.row(cells.chain([polars]));
+        table.row(cells.chain([polars.map_or("fails".to_owned(), |seconds| figure(seconds.median))]));
         let what = format!("loads with {name}: times as fast as DuckDB sorts them");
         of_loads.push(Goal::at_least(1.0, "x", what, sorts.over(loads)));
-        of_sets.push((name, joins.over(sets)));
+        beside_duckdb.push((*name, joins.over(sets)));
+        beside_polars.extend(polars.map(|seconds| (*name, seconds.over(sets))));
         bench.forget("variant")?;
         // Lets a signal or the deadline end the workload.
         tokio::task::yield_now().await;
     }
-    let worst =
-        of_sets.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median)).map(|(name, ratio)| {
-            Goal::at_least(4.0, "x", format!("W1 on the worst data, {name}: times as fast as DuckDB"), ratio)
-        });
+    let worst = [worst_data(DUCKDB, 4.0, beside_duckdb), worst_data("Polars, streaming", 1.0, beside_polars)];
     Ok(Section {
         title: "W1 on other data".into(),
         paragraphs: vec![
@@ -77,10 +74,16 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
              sums of floats are held against the peers'. Polars runs again only if it beats DuckDB."
                 .into(),
         ],
-        goals: of_loads.into_iter().chain(worst).collect(),
+        goals: of_loads.into_iter().chain(worst.into_iter().flatten()).collect(),
         tables: vec![table],
         ..Section::default()
     })
+}
+
+/// The goal for the data with the least ratio to a peer.
+fn worst_data(peer: &str, wanted: f64, ratios: Vec<(&str, Spread)>) -> Option<Goal> {
+    let (name, ratio) = ratios.into_iter().min_by(|(_, a), (_, b)| a.median.total_cmp(&b.median))?;
+    Some(Goal::at_least(wanted, "x", format!("W1 on the worst data, {name}: times as fast as {peer}"), ratio))
 }
 
 fn take(bench: &Bench, name: &str, job: &Job, runs: usize) -> Result<Taken> {

@@ -61,14 +61,21 @@ fn figure_of(ways: &[Measured], name: &str, figure: fn(&Measured) -> Spread) -> 
     ways.iter().find(|way| way.name == name).map_or_else(|| Spread::of([]), figure)
 }
 
-/// The goals for lookups of one entity and of a hundred. Tail latency has none: on shared processors, one pause decides it.
-fn goals(Taken { shape, most, .. }: &Taken) -> Vec<Goal> {
+/// The goals for lookups of one entity and of a hundred.
+fn goals(Taken { shape, most, rates }: &Taken) -> Vec<Goal> {
+    let p99 = |name| figure_of(rates.first().map_or(&[], |rate| &rate.ways), name, |way| way.p99_ms);
     let sustained = |name| figure_of(most, name, |way| way.per_second);
     let [of_echo, of_redis] = ["echo", "Redis"].map(|name| sustained("Lineate").over(sustained(name)));
     match shape.entities {
         1 => vec![
             Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo),
             Goal::at_least(1.0, "x", "lookups/s of one entity over gRPC, times Redis", of_redis),
+            Goal::at_most(
+                1.0,
+                "x",
+                "p99 of one entity over gRPC, times Redis",
+                p99("Lineate").over(p99("Redis")),
+            ),
         ],
         100 => vec![
             Goal::at_least(0.85, "x", "lookups/s of 100 entities over gRPC, times an echo", of_echo),
