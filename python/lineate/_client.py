@@ -20,7 +20,7 @@ _FIRST_FILE_OPTIONS = 7
 
 
 class DataWarning(UserWarning):
-    """Data was not taken as it is: a column was left out, renamed or converted. No value changed."""
+    """The call succeeded, but something needs your attention, such as a column that was left out or converted."""
 
 
 class Client:

@@ -45,7 +45,7 @@ class ExplainedFeature:
     input_loads: list[str]
     """The loads that those were computed from."""
     possible_loads: list[str]
-    """The loads that the lineage neither ties to it nor clears."""
+    """Loads that may have contributed to it. For example, a job read their view without recording which rows."""
     pushes: list[str]
     """The views whose pushed rows it came from."""
     sources: list[str]
@@ -99,7 +99,7 @@ class Explanation:
     other_models: list[str]
     """Other models and versions that have logged the same id."""
     mode: str
-    """`served`, unless a lookup of the past in another mode has more of the logged values."""
+    """The time mode that reproduces most of the logged values. It is `served`, unless another one reproduces more."""
     features: dict[str, ExplainedFeature]
     """By name, in the order of the service."""
     other_scorings: list[dict[str, Any]] = dataclasses.field(default_factory=list)

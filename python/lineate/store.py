@@ -166,7 +166,7 @@ class Store:
         Each is an `Entity`, `View`, `Aggregates`, `Service`, `Check` or `Monitor`, the path of a YAML file, or YAML. If
         callers of a service would get other answers, rows would be removed, or a source would start anew, this asks on
         the terminal or in the notebook; `yes` confirms it before. `quiet` prints only a plan that has to be confirmed.
-        New aggregates by another entity than that of their events take until the store has copied the events.
+        If new aggregates use another entity than their events do, the call waits until the store has copied the events.
 
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 

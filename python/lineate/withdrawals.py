@@ -15,7 +15,7 @@ from .plan import is_confirmed
 
 @dataclass(frozen=True)
 class PossiblyAffected:
-    """A service, training set, model or load that the records neither tie to some rows nor clear."""
+    """A service, training set, model or load that may depend on the rows. The lineage does not show if it does."""
 
     node: str
     """Its title."""

@@ -131,15 +131,15 @@ pub const TRAINING_BATCH_BYTES: usize = 32 * 1024 * 1024;
 pub const TARGETS: usize = 16;
 /// Bytes of the request of a preview: its files of labels and its definitions.
 pub const PREVIEW_BYTES: usize = 64 * 1024 * 1024;
-/// Files of one training set in parts.
+/// Files of one distributed training set.
 pub const PARTS: usize = 16_384;
 /// Bytes of the request with the labels of one part of a training set.
 pub const PART_LABEL_BYTES: usize = 64 * 1024 * 1024;
-/// Bytes of one file of a training set in parts. A node has it in memory while it joins or verifies it.
+/// Bytes of one file of a distributed training set. A node has it in memory while it joins or verifies it.
 pub const PART_BYTES: usize = 256 * 1024 * 1024;
-/// Labels of a training set in parts that the store keeps for monitors.
+/// Labels of a distributed training set that the store keeps for monitors.
 pub const PARTS_SAMPLE_ROWS: usize = 100_000;
-/// Bytes of the path or URL of a training set in parts.
+/// Bytes of the path or URL of a distributed training set.
 pub const PARTS_LOCATION_BYTES: usize = 4 * 1024;
 /// Threads that join, hash and write one training set. Also the parts of other nodes' training sets that a node joins at a time.
 pub const TRAINING_THREADS: usize = 16;

@@ -25,9 +25,9 @@ Examples:
   lineate recall load:l7 --predictions                           the logged predictions that used its rows
   lineate recall load:l7 --predictions --changed --output a.csv  those with wrong values
 
-Training sets never change. This names those in which these rows would win, with other values than the set has, if it were made \
-again with all rows up to them. It also names the models that were made with those sets. What the rows reach through a derived \
-view, a fill, held rows, a query or a run is named as possibly affected.
+Stored training sets never change. This lists those that would get other values from these rows if they were made again, and the \
+models that were trained on them. Whatever the rows reach only through a derived view, a fill, held rows, a query or a run is listed \
+as possibly affected.
 
 With --predictions, it lists those that depend on the rows by the rule of `lineate explain`, also after a withdrawal. Those of which the \
 store cannot tell follow, each with the reason.

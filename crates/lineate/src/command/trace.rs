@@ -52,7 +52,7 @@ pub(crate) struct Arguments {
     /// Start at this file, found by its content, instead of a node. A loaded one implies --down
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     file: Option<PathBuf>,
-    /// Follow this column of a computed view to those of its inputs, as text or json
+    /// Show which columns of other views this column is computed from, as text or json
     #[arg(long, value_name = "NAME", conflicts_with_all = ["file", "down", "depth", "at", "agents", "limit", "cursor"])]
     column: Option<String>,
     /// Show what it was made from (default)

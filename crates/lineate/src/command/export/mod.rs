@@ -37,14 +37,15 @@ Examples:
   lineate export weather --as delta --output s3://bucket/tables/weather
   lineate export weather --as delta --in-place                 no copy, in the data directory
 
-The file has every row of the view, also corrected and late ones: the keys, the event time, the created time if \
-the view has one, the features, `__deleted` and `__commit_time`. `lineate ingest` can read it.
+The file has every row of the view that is not withdrawn, including corrected and late ones. Its columns are the keys, the event time, \
+the created time if the view has one, the features, `__deleted` and `__commit_time`. `lineate ingest` can read it.
 
 A Delta table has the column `__ordinal`, too, so that Spark, DuckDB, Polars and others can compute the same training sets from it \
 (docs/delta.md). Run the command again to bring it up to date. Rows that were removed from the store are removed from it, too.
 
 With --in-place, the table consists of the store's own files, and the store keeps it up to date. This needs a single node. Pushed rows \
-appear when they are sealed, or when you run the command again. The commit time of a row is `coalesce(__commit_time, __load_time)`.
+can be missing for a long time, because the store collects many before it writes a file. Run the command again to add them at once. \
+The commit time of a row is `coalesce(__commit_time, __load_time)`.
 
 From Python: pyarrow.flight.connect('grpc://127.0.0.1:7401'), then get_flight_info with the path ['view', 'weather'] and \
 do_get for each endpoint.";
@@ -62,7 +63,7 @@ pub(crate) struct Arguments {
     /// Write a table: delta
     #[arg(long = "as", value_name = "FORMAT", hide_possible_values = true)]
     table: Option<TableFormat>,
-    /// Replace the file if it exists, or the rows of a table that has others
+    /// Replace the file if it exists, or the rows of a Delta table that was written from something else
     #[arg(long)]
     force: bool,
     /// Delete files that the table has not used for this long, such as 7d; its earlier versions need them
