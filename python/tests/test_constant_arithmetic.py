@@ -112,10 +112,27 @@ def test_floats_and_integers_keep_their_arithmetic(store):
     assert ids(store, "SELECT 0.06 + 0.01") == [0.06 + 0.01]
     assert ids(store, "SELECT id FROM items WHERE ratio = 0.06 + 0.01") == []
     assert ids(store, "SELECT id FROM items WHERE coalesce(ratio, discount) = 0.06 + 0.01") == []
+    assert ids(store, "SELECT max(id) FROM items WHERE ratio BETWEEN discount - 1 AND 0.06 + 0.01") == [6]
     assert ids(store, "SELECT id FROM items WHERE discount = 6 / 2 * 0.1") == [30]
     assert ids(store, "SELECT id FROM items WHERE discount = 1 / 2 + 0.25") == [25]
     assert ids(store, "SELECT max(id) FROM items WHERE discount < 1.0 / 3") == [33]
     assert ids(store, "SELECT count(*) FROM items WHERE discount < 0.1 / 0") == [len(CENTS)]
+
+
+@pytest.mark.parametrize(
+    ("number", "kind", "arithmetic", "is_equal"),
+    [
+        ("1500000000000000000", "DECIMAL(38, 0)", "1.5 * 1000000000000000000", True),
+        ("1500000000000000001", "DECIMAL(38, 0)", "1.5 * 1000000000000000000", False),
+        ("0.75", "DECIMAL(38, 18)", "6 / 2 * 0.25", True),
+        ("0.750000000000000001", "DECIMAL(38, 18)", "6 / 2 * 0.25", False),
+        ("0.3", "DECIMAL(3, 2)", "(1 + 2) * 0.1", True),
+        ("0.7", "DECIMAL(3, 2)", "(2 * 5 - 3) * 0.1", True),
+    ],
+)
+@pytest.mark.parametrize("source", ["", "FROM items WHERE id = 0"])
+def test_all_digits_of_the_decimal_count(store, number, kind, arithmetic, is_equal, source):
+    assert ids(store, f"SELECT CAST('{number}' AS {kind}) = {arithmetic} {source}") == [is_equal]
 
 
 def test_a_column_keeps_its_name(store):

@@ -52,14 +52,14 @@ pub(crate) struct Rules {
     pub(crate) revision: Revision,
     /// Whether quotients and averages of decimals have 256 bits. Such rules are used after 128 bits were too few.
     pub(crate) is_wide: bool,
-    /// Whether the statement is not that of a stored definition, so that it also gets the corrections that are in no revision yet.
-    pub(crate) is_ad_hoc: bool,
+    /// Whether the statement also gets the corrections that are in no revision yet. That of a stored definition does not.
+    pub(crate) has_unrevised_corrections: bool,
 }
 
 impl Rules {
     /// The ordinary rules of a revision.
     pub(crate) fn of(revision: Revision) -> Self {
-        Self { revision, is_wide: false, is_ad_hoc: false }
+        Self { revision, is_wide: false, has_unrevised_corrections: false }
     }
 
     /// Whether a float stays one beside a decimal, and a constant keeps its digits. Types are then only final after planning.

@@ -134,8 +134,8 @@ pub(crate) fn of_constants(written: &LogicalPlan, revision: Revision) -> EngineR
         return Ok(None);
     }
     // Only the final types say whether it is compared with a decimal.
-    let typed = |is_ad_hoc| {
-        let rules = Rules { is_ad_hoc, ..Rules::of(revision) };
+    let typed = |has_unrevised_corrections| {
+        let rules = Rules { has_unrevised_corrections, ..Rules::of(revision) };
         ChooseTypes(rules).analyze(written.clone(), &ConfigOptions::default()).ok()
     };
     Ok((typed(true) != typed(false)).then(|| INEXACT_CONSTANTS.to_owned()))

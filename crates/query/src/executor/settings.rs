@@ -83,6 +83,8 @@ impl Settings {
                 .build()
         };
         let of_revision = &self.states[rules.revision.number() as usize - 1];
-        of_revision[usize::from(rules.is_wide)][usize::from(rules.is_ad_hoc)].get_or_init(build).clone()
+        of_revision[usize::from(rules.is_wide)][usize::from(rules.has_unrevised_corrections)]
+            .get_or_init(build)
+            .clone()
     }
 }

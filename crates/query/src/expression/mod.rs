@@ -129,7 +129,7 @@ fn with_wide_rules(
     columns: &SchemaRef,
     result: &DataType,
 ) -> Result<Arc<dyn PhysicalExpr>> {
-    let rules = Rules { revision, is_wide: true };
+    let rules = Rules { is_wide: true, ..Rules::of(revision) };
     let expression = simplified(rules, text, columns)?.expression;
     let computed = engine(rules).create_physical_expr(expression, &DFSchema::try_from(columns.clone())?)?;
     Ok(cast(computed, columns, arrow_type(result))?)

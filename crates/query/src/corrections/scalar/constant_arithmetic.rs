@@ -6,29 +6,32 @@
 
 use std::iter;
 
-use arrow::datatypes::DataType;
 use datafusion::{
     common::{DFSchema, ScalarValue, tree_node::Transformed},
     logical_expr::{Expr, ExprSchemable, Operator, lit},
 };
 
-use super::{alternatives, compared, long_numbers::DOUBLE_DIGITS, mixed_numbers::arguments};
+use super::{alternatives, chain_of, compared, long_numbers::DOUBLE_DIGITS, mixed_numbers::arguments};
 
 /// Corrects the operands that a part compares. They are not coerced yet. It only counts as transformed if a constant gets another value.
 pub(crate) fn correct(mut part: Expr, schema: &DFSchema) -> Transformed<Expr> {
     let operands = compared(&mut part);
-    // Types are slow to find, so this is asked first.
-    let has_inexact = operands.iter().flat_map(|operand| choices(operand)).any(is_inexact);
-    if !has_inexact || !operands.iter().any(|it| is_decimal(it, schema)) {
+    let values = || operands.iter().flat_map(|operand| choices(operand));
+    // Types are slow to find, so this is asked first. A right double is replaced, too: only a literal keeps the digits of a long decimal.
+    let is_corrected = values().any(|value| exact_result(value).is_some())
+        && !has_computed_float(operands[0], schema)
+        && operands.iter().any(|operand| is_decimal(operand, schema));
+    if !is_corrected {
         return Transformed::no(part);
     }
+    let has_inexact = values().any(is_inexact);
     operands.into_iter().for_each(make_exact);
-    Transformed::yes(part)
+    Transformed::new_transformed(part, has_inexact)
 }
 
 /// Whether a value is arithmetic on constants for which doubles miss the exact result.
 pub(crate) fn is_inexact(value: &Expr) -> bool {
-    corrected_result(value).is_some()
+    exact_result(value).is_some_and(|result| Constant::of_whole(value).is_some_and(|it| it.double != result))
 }
 
 /// The values that an operand can return: those of a `CASE`, a `coalesce` and the like, or else the operand itself.
@@ -41,30 +44,33 @@ fn choices(operand: &Expr) -> Vec<&Expr> {
 
 /// Whether an operand returns decimals, and no floats except constants. Until it is coerced, a `CASE` has the type of its first branch.
 fn is_decimal(operand: &Expr, schema: &DFSchema) -> bool {
-    let typed = |choice| Some((choice, Expr::get_type(choice, schema).ok()?));
-    let choices: Vec<(&Expr, DataType)> = choices(operand).into_iter().filter_map(typed).collect();
-    let is_constant = |choice: &Expr| Constant::of(choice, Constant::MOST_DEPTH).is_some();
-    choices.iter().any(|(_, found)| found.is_decimal())
-        && choices.iter().all(|(choice, found)| !found.is_floating() || is_constant(choice))
+    choices(operand).iter().any(|choice| choice.get_type(schema).is_ok_and(|found| found.is_decimal()))
+        && !has_computed_float(operand, schema)
+}
+
+/// Whether an operand can return a float that is no constant.
+fn has_computed_float(operand: &Expr, schema: &DFSchema) -> bool {
+    let mut computed = choices(operand).into_iter().filter(|choice| Constant::of_whole(choice).is_none());
+    computed.any(|choice| choice.get_type(schema).is_ok_and(|found| found.is_floating()))
 }
 
 /// Replaces the arithmetic among the [`choices`] of an operand by its exact result.
 fn make_exact(operand: &mut Expr) {
-    if let Some(result) = corrected_result(operand) {
+    if let Some(result) = exact_result(operand) {
         *operand = lit(result);
     } else if !alternatives(operand).is_empty() {
         arguments(operand).into_iter().for_each(make_exact);
     }
 }
 
-/// The double that names the exact result of some arithmetic on constants. `None` if the engine computes that one, too, or if there is none.
-fn corrected_result(value: &Expr) -> Option<f64> {
+/// The double that names the exact result of some arithmetic on constants. `None` if there is none, or if the engine uses no doubles for it.
+fn exact_result(value: &Expr) -> Option<f64> {
     if !matches!(value, Expr::BinaryExpr(_) | Expr::Negative(_)) {
         return None;
     }
-    let Constant { exact, double, is_float } = Constant::of(value, Constant::MOST_DEPTH)?;
+    let Constant { exact, is_float, .. } = Constant::of_whole(value)?;
     let is_short = exact.digits.unsigned_abs().to_string().trim_end_matches('0').len() <= DOUBLE_DIGITS;
-    exact.to_double().filter(|result| is_float && is_short && *result != double)
+    exact.to_double().filter(|_| is_float && is_short)
 }
 
 /// The value of an expression that has only numbers and the four basic operators.
@@ -79,6 +85,10 @@ struct Constant {
 impl Constant {
     /// Bounds the recursion, and keeps the search in a long chain of operators linear.
     const MOST_DEPTH: u32 = 32;
+
+    fn of_whole(value: &Expr) -> Option<Self> {
+        Self::of(value, Self::MOST_DEPTH)
+    }
 
     fn of(value: &Expr, depth: u32) -> Option<Self> {
         let depth = depth.checked_sub(1)?;
@@ -97,6 +107,14 @@ impl Constant {
             Expr::BinaryExpr(both) => {
                 let right = Self::of(&both.right, depth)?;
                 return Self::of(&both.left, depth)?.combined(both.op, &right);
+            }
+            // Without `FROM`, the planner has already made a call of arithmetic on integers.
+            Expr::ScalarFunction(call) => {
+                let mut steps = chain_of(value)?.iter().zip(&call.args[1..]);
+                let first = Self::of(&call.args[0], depth)?;
+                return steps.try_fold(first, |left, (operator, right)| {
+                    left.combined(*operator, &Self::of(right, depth)?)
+                });
             }
             _ => return None,
         };

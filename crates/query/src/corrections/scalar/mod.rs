@@ -183,7 +183,7 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
             if rules.compare_text_as_numbers() {
                 part = text_numbers::compare_choices(part, schema);
             }
-            if rules.is_ad_hoc {
+            if rules.has_unrevised_corrections {
                 part = constant_arithmetic::correct(part, schema).data;
             }
             float_literals::narrow(part, schema, rules)
