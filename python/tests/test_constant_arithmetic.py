@@ -64,6 +64,7 @@ def ids(store, statement):
         "SELECT id FROM (SELECT 0 AS id, 0 AS d UNION ALL SELECT id, discount FROM items) WHERE d = 0.1 + 0.2",
         "SELECT id FROM items WHERE CASE WHEN id < 0 THEN 0.06 + 0.01 ELSE discount END = 0.06 + 0.01",
         "SELECT id FROM items WHERE least(discount, 0.06 + 0.01) = 0.07",
+        "SELECT id FROM items WHERE nullif(discount, 0.06 + 0.01) IS NULL",
         "SELECT count(*) FILTER (WHERE discount <= 0.06 + 0.01) FROM items",
         "SELECT count(*) FROM items GROUP BY discount <= 0.06 + 0.01",
         "SELECT count(*) OVER (PARTITION BY discount <= 0.06 + 0.01) FROM items",
@@ -113,6 +114,7 @@ def test_floats_and_integers_keep_their_arithmetic(store):
     assert ids(store, "SELECT id FROM items WHERE ratio = 0.06 + 0.01") == []
     assert ids(store, "SELECT id FROM items WHERE coalesce(ratio, discount) = 0.06 + 0.01") == []
     assert ids(store, "SELECT max(id) FROM items WHERE ratio BETWEEN discount - 1 AND 0.06 + 0.01") == [6]
+    assert 7 not in ids(store, "SELECT id FROM items WHERE least(discount, 0.06 + 0.01) = ratio")
     assert ids(store, "SELECT id FROM items WHERE discount = 6 / 2 * 0.1") == [30]
     assert ids(store, "SELECT id FROM items WHERE discount = 1 / 2 + 0.25") == [25]
     assert ids(store, "SELECT max(id) FROM items WHERE discount < 1.0 / 3") == [33]
@@ -124,6 +126,9 @@ def test_floats_and_integers_keep_their_arithmetic(store):
     [
         ("1500000000000000000", "DECIMAL(38, 0)", "1.5 * 1000000000000000000", True),
         ("1500000000000000001", "DECIMAL(38, 0)", "1.5 * 1000000000000000000", False),
+        ("100000000000000000000000", "DECIMAL(38, 0)", "100000 * 1e18", True),
+        ("99999999999999991611392", "DECIMAL(38, 0)", "100000 * 1e18", False),
+        ("-1234567890123450000", "DECIMAL(38, 0)", "-1.23456789012345 * 1e18", True),
         ("0.75", "DECIMAL(38, 18)", "6 / 2 * 0.25", True),
         ("0.750000000000000001", "DECIMAL(38, 18)", "6 / 2 * 0.25", False),
         ("0.3", "DECIMAL(3, 2)", "(1 + 2) * 0.1", True),
@@ -133,6 +138,12 @@ def test_floats_and_integers_keep_their_arithmetic(store):
 @pytest.mark.parametrize("source", ["", "FROM items WHERE id = 0"])
 def test_all_digits_of_the_decimal_count(store, number, kind, arithmetic, is_equal, source):
     assert ids(store, f"SELECT CAST('{number}' AS {kind}) = {arithmetic} {source}") == [is_equal]
+
+
+@pytest.mark.parametrize("limit", ["500.0", "1000 * 0.5", "(0.1 + 0.2) * 1000"])
+def test_a_constant_can_be_beyond_the_type_of_the_decimal(store, limit):
+    assert ids(store, f"SELECT id FROM items WHERE wide * wide < {limit}") == list(CENTS)
+    assert ids(store, f"SELECT id FROM items WHERE wide * wide BETWEEN 0.99 AND {limit}") == [-100, 100]
 
 
 def test_a_column_keeps_its_name(store):
@@ -146,11 +157,12 @@ def test_a_column_keeps_its_name(store):
         ("discount <= 0.06 + 0.01", True),
         ("discount <= 0.07", False),
         ("discount <= 0.5 + 0.25", False),
+        ("wide <= 0.5 + 0.25", True),
         ("ratio <= 0.06 + 0.01", False),
     ],
 )
 def test_apply_warns_about_a_definition_that_keeps_the_float(store, condition, is_warned):
-    features = ["items.discount", "items.ratio"]
+    features = ["items.discount", "items.wide", "items.ratio"]
     for definition in [
         lineate.View("cheap", ITEM, sql=f"SELECT id, {condition} AS is_cheap FROM items"),
         lineate.Service("offers", features, on_demand={"is_cheap": f"items__{condition}"}),

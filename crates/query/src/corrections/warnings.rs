@@ -122,15 +122,15 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
 
 /// The warning if an ad hoc query would compute other constants than a derived view does. It takes the plan before its analysis.
 pub(crate) fn of_constants(written: &LogicalPlan, revision: Revision) -> EngineResult<Option<String>> {
-    let mut has_inexact = false;
+    let mut has_arithmetic = false;
     written.apply_with_subqueries(|operator| {
         operator.apply_expressions(|expression| {
-            has_inexact |= expression.exists(|part| Ok(constant_arithmetic::is_inexact(part)))?;
+            has_arithmetic |= expression.exists(|part| Ok(constant_arithmetic::is_arithmetic(part)))?;
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
     // The first revision cuts a double to 15 places before it compares it with a decimal.
-    if !has_inexact || revision.is_first() {
+    if !has_arithmetic || revision.is_first() {
         return Ok(None);
     }
     // Only the final types say whether it is compared with a decimal.

@@ -11,27 +11,39 @@ use datafusion::{
     logical_expr::{Expr, ExprSchemable, Operator, lit},
 };
 
-use super::{alternatives, chain_of, compared, long_numbers::DOUBLE_DIGITS, mixed_numbers::arguments};
+use super::{
+    alternatives, chain_of, compared,
+    exact_constants::is_long_decimal,
+    long_numbers::{DOUBLE_DIGITS, as_written},
+    mixed_numbers::arguments,
+};
 
-/// Corrects the operands that a part compares. They are not coerced yet. It only counts as transformed if a constant gets another value.
+/// Corrects the operands that a part compares. They are not coerced yet.
 pub(crate) fn correct(mut part: Expr, schema: &DFSchema) -> Transformed<Expr> {
-    let operands = compared(&mut part);
-    let values = || operands.iter().flat_map(|operand| choices(operand));
-    // Types are slow to find, so this is asked first. A right double is replaced, too: only a literal keeps the digits of a long decimal.
-    let is_corrected = values().any(|value| exact_result(value).is_some())
-        && !has_computed_float(operands[0], schema)
-        && operands.iter().any(|operand| is_decimal(operand, schema));
-    if !is_corrected {
+    let is_nullif = matches!(&part, Expr::ScalarFunction(call) if call.name() == "nullif");
+    let operands = if is_nullif { arguments(&mut part) } else { compared(&mut part) };
+    // Types are slow to find, so this is asked first.
+    if !operands.iter().flat_map(|operand| choices(operand)).any(is_arithmetic) {
         return Transformed::no(part);
     }
-    let has_inexact = values().any(is_inexact);
-    operands.into_iter().for_each(make_exact);
-    Transformed::new_transformed(part, has_inexact)
+    // The first operand is compared with each of the others. A float on either side keeps the arithmetic of floats.
+    let is_float = |operand: &&mut Expr| has_computed_float(operand, schema);
+    if is_float(&operands[0])
+        || operands[1..].iter().all(is_float)
+        || !operands.iter().any(|it| is_decimal(it, schema))
+    {
+        return Transformed::no(part);
+    }
+    let has_long_decimal =
+        operands.iter().any(|it| it.get_type(schema).is_ok_and(|found| is_long_decimal(&found)));
+    let is_changed =
+        operands.into_iter().fold(false, |changed, it| make_exact(it, has_long_decimal) | changed);
+    Transformed::new_transformed(part, is_changed)
 }
 
-/// Whether a value is arithmetic on constants for which doubles miss the exact result.
-pub(crate) fn is_inexact(value: &Expr) -> bool {
-    exact_result(value).is_some_and(|result| Constant::of_whole(value).is_some_and(|it| it.double != result))
+/// Whether a value is arithmetic on constants that [`correct`] can replace.
+pub(crate) fn is_arithmetic(value: &Expr) -> bool {
+    results(value).is_some()
 }
 
 /// The values that an operand can return: those of a `CASE`, a `coalesce` and the like, or else the operand itself.
@@ -54,23 +66,29 @@ fn has_computed_float(operand: &Expr, schema: &DFSchema) -> bool {
     computed.any(|choice| choice.get_type(schema).is_ok_and(|found| found.is_floating()))
 }
 
-/// Replaces the arithmetic among the [`choices`] of an operand by its exact result.
-fn make_exact(operand: &mut Expr) {
-    if let Some(result) = exact_result(operand) {
-        *operand = lit(result);
-    } else if !alternatives(operand).is_empty() {
-        arguments(operand).into_iter().for_each(make_exact);
+/// Replaces the arithmetic among the [`choices`] of an operand by its exact result, and returns whether it changed something.
+///
+/// A right double is only replaced if it meets a long decimal, which would be rounded to be compared with a computed double.
+fn make_exact(operand: &mut Expr, meets_long_decimal: bool) -> bool {
+    match results(operand) {
+        Some((exact, computed)) if exact != computed || meets_long_decimal => {
+            *operand = as_written(exact);
+            true
+        }
+        _ if alternatives(operand).is_empty() => false,
+        _ => arguments(operand).into_iter().fold(false, |changed, it| make_exact(it, false) | changed),
     }
 }
 
-/// The double that names the exact result of some arithmetic on constants. `None` if there is none, or if the engine uses no doubles for it.
-fn exact_result(value: &Expr) -> Option<f64> {
+/// For arithmetic on constants: the double that names its exact result, and the one that the engine computes. `None` if no double names the
+/// result, or if the engine uses no doubles for it.
+fn results(value: &Expr) -> Option<(f64, f64)> {
     if !matches!(value, Expr::BinaryExpr(_) | Expr::Negative(_)) {
         return None;
     }
-    let Constant { exact, is_float, .. } = Constant::of_whole(value)?;
+    let Constant { exact, double, is_float } = Constant::of_whole(value)?;
     let is_short = exact.digits.unsigned_abs().to_string().trim_end_matches('0').len() <= DOUBLE_DIGITS;
-    exact.to_double().filter(|_| is_float && is_short)
+    Some((exact.to_double()?, double)).filter(|_| is_float && is_short)
 }
 
 /// The value of an expression that has only numbers and the four basic operators.

@@ -107,7 +107,7 @@ pub(super) fn exact_type(
         false => {
             constants.places > places
                 || constants.whole > decimals.whole.max(DOUBLE_DIGITS)
-                || decimals.whole + places > DECIMAL128_MAX_PRECISION.into()
+                || decimals.whole.max(constants.whole) + places > DECIMAL128_MAX_PRECISION.into()
         }
     };
     let is_needed = is_needed
