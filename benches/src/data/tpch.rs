@@ -208,8 +208,6 @@ pub fn statements(scale: f64) -> Vec<String> {
         if let Some((_, rows)) = FIRST_ROWS.into_iter().find(|(limited, _)| *limited == number) {
             text = format!("{} limit {rows}", text.trim_end_matches(';'));
         }
-        // The measured program adds these constants as doubles, and would lose the rows with a discount of 0.07.
-        text = text.replace("0.06 - 0.01", "0.05").replace("0.06 + 0.01", "0.07");
         // Some parsers do not know the precision of an interval.
         text.replace(" day (3)", " day")
     };

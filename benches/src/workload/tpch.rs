@@ -64,9 +64,6 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
              once, so their times include the first search for the latest rows. **DataFusion** reads the Parquet files that were loaded, in the process that asks, and its rows are compared \
              with ours."
                 .into(),
-            "Query 6 has its bounds written as `0.05` and `0.07` for both systems. The measured program computes `0.06 + 0.01` with \
-             floats, and so loses rows of the query as TPC-H writes it. Later programs compute that sum exactly."
-                .into(),
         ],
         goals: vec![
             Goal::at_most(
