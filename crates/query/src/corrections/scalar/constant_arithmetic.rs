@@ -8,7 +8,7 @@ use std::iter;
 
 use datafusion::{
     common::{DFSchema, ScalarValue, tree_node::Transformed},
-    logical_expr::{Expr, ExprSchemable, Operator, lit},
+    logical_expr::{Expr, ExprSchemable, Operator},
 };
 
 use super::{
