@@ -146,6 +146,12 @@ def test_a_constant_can_be_beyond_the_type_of_the_decimal(store, limit):
     assert ids(store, f"SELECT id FROM items WHERE wide * wide BETWEEN 0.99 AND {limit}") == [-100, 100]
 
 
+def test_right_doubles_stay_floats_where_decimals_would_overflow(store):
+    assert ids(store, "SELECT id FROM items WHERE wide BETWEEN 0.5 * 0.5 AND 1e100") == list(range(25, 101))
+    assert ids(store, "SELECT id FROM items WHERE wide IN (0.5 + 0.25, 1e100)") == [75]
+    assert ids(store, "SELECT id FROM items WHERE nullif(100 * 1e18, wide) > 0") == list(CENTS)
+
+
 def test_a_column_keeps_its_name(store):
     names = store.sql("SELECT discount <= 0.06 + 0.01 FROM items").to_arrow().schema.names
     assert names == ["items.discount <= Float64(0.06) + Float64(0.01)"]

@@ -6,6 +6,7 @@
 
 use std::iter;
 
+use arrow::datatypes::DECIMAL128_MAX_PRECISION;
 use datafusion::{
     common::{DFSchema, ScalarValue, tree_node::Transformed},
     logical_expr::{Expr, ExprSchemable, Operator},
@@ -14,7 +15,7 @@ use datafusion::{
 use super::{
     alternatives, chain_of, compared,
     exact_constants::is_long_decimal,
-    long_numbers::{DOUBLE_DIGITS, as_written},
+    long_numbers::{DOUBLE_DIGITS, LongNumber, as_written},
     mixed_numbers::arguments,
 };
 
@@ -34,10 +35,13 @@ pub(crate) fn correct(mut part: Expr, schema: &DFSchema) -> Transformed<Expr> {
     {
         return Transformed::no(part);
     }
-    let has_long_decimal =
-        operands.iter().any(|it| it.get_type(schema).is_ok_and(|found| is_long_decimal(&found)));
-    let is_changed =
-        operands.into_iter().fold(false, |changed, it| make_exact(it, has_long_decimal) | changed);
+    // Decimals could overflow where floats do not: as the result of `nullif`, or beside a bound such as 1e100.
+    let is_huge =
+        |it: &Expr| LongNumber::of(it).is_some_and(|it| it.digits().whole > DECIMAL128_MAX_PRECISION.into());
+    let is_long = |it: &Expr| it.get_type(schema).is_ok_and(|found| is_long_decimal(&found));
+    let needs_digits =
+        !is_nullif && operands.iter().any(|it| is_long(it)) && !operands.iter().any(|it| is_huge(it));
+    let is_changed = operands.into_iter().fold(false, |changed, it| make_exact(it, needs_digits) | changed);
     Transformed::new_transformed(part, is_changed)
 }
 
@@ -68,10 +72,10 @@ fn has_computed_float(operand: &Expr, schema: &DFSchema) -> bool {
 
 /// Replaces the arithmetic among the [`choices`] of an operand by its exact result, and returns whether it changed something.
 ///
-/// A right double is only replaced if it meets a long decimal, which would be rounded to be compared with a computed double.
-fn make_exact(operand: &mut Expr, meets_long_decimal: bool) -> bool {
+/// A right double is only replaced with `needs_digits`: a long decimal would be rounded to be compared with a computed double.
+fn make_exact(operand: &mut Expr, needs_digits: bool) -> bool {
     match results(operand) {
-        Some((exact, computed)) if exact != computed || meets_long_decimal => {
+        Some((exact, computed)) if exact != computed || needs_digits => {
             *operand = as_written(exact);
             true
         }
