@@ -4,9 +4,8 @@
 //! No revision has this correction, because it would change the values of stored definitions. Ad hoc queries get it, including those
 //! of checks and monitors, and `apply` warns about a definition that it would change.
 
-use std::iter;
-
 use arrow::datatypes::DECIMAL128_MAX_PRECISION;
+use bigdecimal::{BigDecimal, Zero};
 use datafusion::{
     common::{DFSchema, ScalarValue, tree_node::Transformed},
     logical_expr::{Expr, ExprSchemable, Operator},
@@ -91,13 +90,13 @@ fn results(value: &Expr) -> Option<(f64, f64)> {
         return None;
     }
     let Constant { exact, double, is_float } = Constant::of_whole(value)?;
-    let is_short = exact.digits.unsigned_abs().to_string().trim_end_matches('0').len() <= DOUBLE_DIGITS;
-    Some((exact.to_double()?, double)).filter(|_| is_float && is_short)
+    let is_short = exact.normalized().digits() <= DOUBLE_DIGITS as u64;
+    Some((nearest_double(&exact)?, double)).filter(|_| is_float && is_short)
 }
 
 /// The value of an expression that has only numbers and the four basic operators.
 struct Constant {
-    exact: ExactNumber,
+    exact: BigDecimal,
     /// What doubles give.
     double: f64,
     /// Whether the engine computes it with doubles. Integers and decimals are exact without this correction.
@@ -118,13 +117,12 @@ impl Constant {
             Expr::Literal(ScalarValue::Float64(Some(number)), _) => (number.to_string(), true),
             Expr::Literal(number, _) if number.data_type().is_integer() => (number.to_string(), false),
             // A parameter can be a decimal.
-            Expr::Literal(ScalarValue::Decimal128(Some(digits), _, scale), _) => {
-                let exact = ExactNumber::new(*digits, u32::try_from(*scale).ok()?);
-                return Some(Self { exact, double: exact.to_double()?, is_float: false });
+            Expr::Literal(ScalarValue::Decimal128(Some(digits), _, scale @ 0..), _) => {
+                (format!("{digits}e-{scale}"), false)
             }
             Expr::Negative(negated) => {
                 let Self { exact, double, is_float } = Self::of(negated, depth)?;
-                return Some(Self { exact: exact.negated()?, double: -double, is_float });
+                return Some(Self { exact: -exact, double: -double, is_float });
             }
             Expr::BinaryExpr(both) => {
                 let right = Self::of(&both.right, depth)?;
@@ -140,80 +138,36 @@ impl Constant {
             }
             _ => return None,
         };
-        Some(Self { exact: ExactNumber::parse(&text)?, double: text.parse().ok()?, is_float })
+        Some(Self { exact: text.parse().ok()?, double: text.parse().ok()?, is_float })
     }
 
     fn combined(&self, operator: Operator, right: &Self) -> Option<Self> {
         let is_float = self.is_float || right.is_float;
         let (exact, double) = match operator {
-            Operator::Plus => (self.exact.plus(right.exact)?, self.double + right.double),
-            Operator::Minus => (self.exact.plus(right.exact.negated()?)?, self.double - right.double),
-            Operator::Multiply => (self.exact.times(right.exact)?, self.double * right.double),
-            Operator::Divide => {
-                // Without a float, only a whole quotient is exact: integers drop the fraction, and decimals round it.
-                let quotient = self.exact.divided_by(right.exact).filter(|it| is_float || it.places == 0)?;
-                (quotient, self.double / right.double)
+            Operator::Plus => (&self.exact + &right.exact, self.double + right.double),
+            Operator::Minus => (&self.exact - &right.exact, self.double - right.double),
+            Operator::Multiply => (&self.exact * &right.exact, self.double * right.double),
+            Operator::Divide if !right.exact.is_zero() => {
+                let quotient = &self.exact / &right.exact;
+                // An endless quotient is cut. Without a float, only a whole one is exact: integers drop the fraction, and decimals round it.
+                let is_exact = &quotient * &right.exact == self.exact && (is_float || quotient.is_integer());
+                (is_exact.then_some(quotient)?, self.double / right.double)
             }
             _ => return None,
         };
-        // Without a float the engine is exact, and only rounds when it converts the result.
-        Some(Self { exact, double: if is_float { double } else { exact.to_double()? }, is_float })
-    }
-}
-
-/// The number `digits / 10^places`. Its operations return `None` if their result does not fit.
-#[derive(Clone, Copy)]
-struct ExactNumber {
-    digits: i128,
-    places: u32,
-}
-
-impl ExactNumber {
-    /// Drops the zeros at the end of the fraction.
-    fn new(mut digits: i128, mut places: u32) -> Self {
-        while places > 0 && digits % 10 == 0 {
-            (digits, places) = (digits / 10, places - 1);
+        // A result must have no more digits than a decimal. This also bounds the work of the next operator.
+        let (exact, most) = (exact.normalized(), DECIMAL128_MAX_PRECISION);
+        if exact.digits() > most.into()
+            || exact.order_of_magnitude() >= most.into()
+            || exact.order_of_magnitude() < f64::MIN_10_EXP.into()
+        {
+            return None;
         }
-        Self { digits, places }
+        // Without a float the engine is exact, and only rounds when it converts the result.
+        Some(Self { double: if is_float { double } else { nearest_double(&exact)? }, exact, is_float })
     }
+}
 
-    /// Reads a number without an exponent.
-    fn parse(text: &str) -> Option<Self> {
-        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-        Some(Self::new(format!("{whole}{fraction}").parse().ok()?, u32::try_from(fraction.len()).ok()?))
-    }
-
-    fn to_double(self) -> Option<f64> {
-        format!("{}e-{}", self.digits, self.places).parse().ok()
-    }
-
-    /// Its digits if it is written with more places.
-    fn digits_with(self, places: u32) -> Option<i128> {
-        self.digits.checked_mul(10_i128.checked_pow(places - self.places)?)
-    }
-
-    fn negated(self) -> Option<Self> {
-        Some(Self { digits: self.digits.checked_neg()?, ..self })
-    }
-
-    fn plus(self, other: Self) -> Option<Self> {
-        let places = self.places.max(other.places);
-        Some(Self::new(self.digits_with(places)?.checked_add(other.digits_with(places)?)?, places))
-    }
-
-    fn times(self, other: Self) -> Option<Self> {
-        Some(Self::new(self.digits.checked_mul(other.digits)?, self.places.checked_add(other.places)?))
-    }
-
-    /// Also `None` if the quotient does not end, like that of 1 and 3.
-    fn divided_by(self, other: Self) -> Option<Self> {
-        // With equally many places, the quotient is that of the digits.
-        let places = self.places.max(other.places);
-        let (dividend, divisor) = (self.digits_with(places)?, other.digits_with(places)?);
-        // Each zero after the dividend is a place of the quotient. Add them until nothing remains.
-        let dividends = iter::successors(Some(dividend), |shorter| shorter.checked_mul(10));
-        let mut candidates = (0..i128::MAX.ilog10()).zip(dividends);
-        let (places, dividend) = candidates.find(|(_, dividend)| dividend.checked_rem(divisor) == Some(0))?;
-        Some(Self::new(dividend / divisor, places))
-    }
+fn nearest_double(exact: &BigDecimal) -> Option<f64> {
+    exact.to_string().parse().ok()
 }
