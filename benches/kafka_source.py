@@ -17,6 +17,7 @@ import json
 import os
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -370,7 +371,7 @@ def main(section: Section) -> None:
     if arguments.messages < KEYS or arguments.rounds < 1 or arguments.samples < 2:
         parser.error(f"it needs at least {KEYS} messages, 1 round and 2 samples")
     os.environ["LINEATE_BIN"] = arguments.program
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout, file=sys.stderr)
     print(
         f"{KEYS:,} keys, {PARTITIONS} partitions, {len(payment(arguments.messages))} bytes in a message of flat JSON."
     )

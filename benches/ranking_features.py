@@ -393,7 +393,7 @@ def main(section: Section) -> None:
     # Like the peers' events, these have no created time, which the store warns about.
     logging.getLogger("lineate").setLevel(logging.ERROR)
     warnings.simplefilter("ignore", lineate.DataWarning)
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout, file=sys.stderr)
     with tempfile.TemporaryDirectory() as name:
         if arguments.against:
             compare_releases(Path(name), arguments.events, arguments.only, arguments.runs, arguments.against)

@@ -236,7 +236,7 @@ def main(section: Section) -> None:
     # Like the peers' rows, these have no created time, which the store warns about.
     logging.getLogger("lineate").setLevel(logging.ERROR)
     warnings.simplefilter("ignore", lineate.DataWarning)
-    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout)
+    print(subprocess.run([binary(), "--version"], check=True, capture_output=True, text=True).stdout, file=sys.stderr)
     with tempfile.TemporaryDirectory() as name:
         measure(section, Path(name), arguments.events, arguments.runs, grows=not arguments.no_growth)
 

@@ -373,10 +373,11 @@ fn section() -> Section {
 fn table(job: &Job, taken: &Taken) -> Result<Table> {
     let labels = taken.made.last().map_or(0, |made| made.pulled.rows);
     let caption = format!(
-        "{}: {} labels, {} views in {:.1} MB of files, {} features",
+        "{}: {} labels, {} {} in {:.1} MB of files, {} features",
         job.name,
         whole(labels),
         job.logs.len(),
+        if job.logs.len() == 1 { "view" } else { "views" },
         megabytes(job.files())?,
         taken.made.last().map_or(0, |made| made.pulled.nulls.len())
     );
