@@ -1,4 +1,4 @@
-//! Thread pools with low scheduling priority for CPU-heavy work: preparing large pushes, loading, sealing and compaction. They
+//! Thread pools with low scheduling priority for CPU-heavy work: preparing large pushes, sealing and compaction. They
 //! keep it from delaying lookups and small pushes when all cores are busy.
 //!
 //! Work that runs here must not hold locks that other threads need, since it may be preempted for a long time.

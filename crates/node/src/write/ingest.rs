@@ -58,7 +58,6 @@ use super::{
 use crate::{
     Error, Result,
     api::{Answered, LoadReport, LoadRequest, LoadWithOptions, OnProgress, Progress},
-    work::low_priority::spawn_low_priority,
 };
 
 /// How often a load is written before giving up, if copies of its events are added or removed in the meantime.
@@ -459,12 +458,7 @@ impl Loading<'_> {
         let dates = if is_of_source { CorrectionDates::of(&replica.meta(), &view) } else { None };
         let dates = dates.map(|dates| dates.skipping_repeats(sources.is_of_source));
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
-        // Without lookups, a low priority would only favour other programs. Dating corrections locks the rows, so it cannot have one.
-        let yields = dates.is_none() && replica.serves_lookups.load(std::sync::atomic::Ordering::Relaxed);
-        let runtime = tokio::runtime::Handle::current();
-        let write = move || {
-            // The pool with a low priority has no timers and no network.
-            let _runtime = runtime.enter();
+        let writing = tokio::task::spawn_blocking(move || {
             let intake = sources
                 .intake(&view, reading)
                 .with_rounding(earlier.is_none())
@@ -501,8 +495,7 @@ impl Loading<'_> {
             let copied =
                 copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
             Ok::<_, Error>(Segments { own, copies: copied.collect(), held, is_first, rows })
-        };
-        let writing = if yields { spawn_low_priority(write) } else { tokio::task::spawn_blocking(write) };
+        });
         let mut segments = writing.await??;
         if let Some(time) = event_time {
             let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;

@@ -244,11 +244,7 @@ impl Online {
         // A lookup may complete without ever waiting. Yield regularly, so that a client that sends lookups in a loop
         // does not block other tasks.
         tokio::task::coop::consume_budget().await;
-        let Replica { commands, serves_lookups, .. } = &self.replica;
-        // Writing it each time would move its cache line between the processors.
-        if at.is_none() && !serves_lookups.load(Ordering::Relaxed) {
-            serves_lookups.store(true, Ordering::Relaxed);
-        }
+        let commands = &self.replica.commands;
         let as_of = match at {
             Some(at) => commands.read_at("time", at.time, freshness).await?,
             None => commands.read_present(freshness).await?,

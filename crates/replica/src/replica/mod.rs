@@ -100,9 +100,6 @@ pub struct Replica {
     pub event_turns: Arc<EventTurns>,
     /// Tells writers which segments they need not search.
     pub(crate) stated_times: Arc<StatedTimes>,
-    /// Whether this node was asked for a lookup of now since it was opened. Internal.
-    #[doc(hidden)]
-    pub serves_lookups: Arc<std::sync::atomic::AtomicBool>,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,
     /// The other nodes, if it is a cluster.

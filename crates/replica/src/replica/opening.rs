@@ -238,7 +238,6 @@ impl Replica {
             long_reads: LongReads::default(),
             event_turns: Arc::default(),
             stated_times: Arc::default(),
-            serves_lookups: Arc::default(),
             written: WrittenSegments::default(),
             peers,
             foreign_key_cache: Default::default(),
