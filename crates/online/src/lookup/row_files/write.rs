@@ -218,26 +218,12 @@ impl Choice {
     /// Adds the rows of a key, given its position in each part that has it. Returns false if there are too many.
     fn choose<'p>(
         &self,
-        held: impl Iterator<Item = (usize, &'p RunKeys, usize)> + Clone,
+        held: impl Iterator<Item = (usize, &'p RunKeys, usize)>,
         rows: &mut Vec<ChosenRow>,
     ) -> bool {
         match self {
             Self::Winners(order, visibility, from) => {
                 let key = |rank| order.key(rank, &visibility.corrections);
-                let highest = held.clone().filter_map(|(part, keys, position)| {
-                    let last_first = keys.rows_of(position).rev();
-                    let index = order
-                        .descending(last_first, &visibility.corrections, |index| keys.rank(*index))
-                        .find(|index| visibility.includes(keys.commit_time(*index)))?;
-                    Some(ChosenRow::of(part, keys, position, index))
-                });
-                // Mostly the highest row is visible all along, so no other one can win.
-                if let Some(row) = highest.max_by_key(|row| key(row.rank))
-                    && visibility.visible_at(&row.rank) <= *from
-                {
-                    rows.push(row);
-                    return true;
-                }
                 let of_parts = held.map(|(part, keys, position)| {
                     Skyline::of_run(keys, position, *order, visibility, *from, KEY_ROWS)
                         .map(|row| (part, row))
@@ -256,19 +242,16 @@ impl Choice {
                     if rows.len() + entries.len() > end {
                         return false;
                     }
-                    rows.extend(entries.map(|index| ChosenRow::of(part, keys, position, index)));
+                    rows.extend(entries.map(|index| ChosenRow {
+                        rank: keys.rank(index),
+                        deleted: keys.is_deleted(index),
+                        part,
+                        row: keys.row_number(position, index),
+                    }));
                 }
                 true
             }
         }
-    }
-}
-
-impl ChosenRow {
-    /// The row at an index of a part, which belongs to the key at a position.
-    fn of(part: usize, keys: &RunKeys, position: usize, index: usize) -> Self {
-        let row = keys.row_number(position, index);
-        Self { rank: keys.rank(index), deleted: keys.is_deleted(index), part, row }
     }
 }
 
