@@ -93,7 +93,12 @@ const LAYERS: &[Layer] = &[
         name: "watch",
         may_import: &["types", "ledger", "segment", "statistics", "intake", "state", "node", "training"],
     },
-    Layer { name: "sources", may_import: &["types", "os", "ledger", "segment", "intake", "state", "node"] },
+    Layer {
+        name: "sources",
+        may_import: &[
+            "types", "os", "storage", "ledger", "segment", "intake", "state", "replica", "bulk", "node",
+        ],
+    },
     Layer { name: "connectors", may_import: &["types", "storage", "intake", "sources"] },
     Layer { name: "proto", may_import: &["types"] },
     Layer { name: "tls", may_import: &["types", "os"] },

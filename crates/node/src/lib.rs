@@ -12,7 +12,7 @@
 //! - `background`: sealing, compaction, removing old rows, erasing rows, truncating the log, Delta tables;
 //! - `node`: the facade and its handles;
 //! - `sql`, `refresh`: the interface to the query engine, and the derived views that need it;
-//! - `sources`: the commits and the status of sources.
+//! - `sources`: the status of sources.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing here changes the state directly;

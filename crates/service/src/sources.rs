@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use lineate_node::{
     Error as NodeError,
     api::{OnProgress, Progress, SourceState, SourceStatus},
-    sources::{ReplayOptions, ReplayedRows},
 };
 use lineate_proto::v1::{
     self, ListSourcesRequest, PauseSourceRequest, ResumeSourceRequest, ResumedSource, RetriedMessages,
     RetrySourceEvent, RetrySourceRequest, SourceListing, WaitForSourceEvent, WaitForSourceRequest,
     retry_source_event, wait_for_source_event,
 };
+use lineate_sources::commit::{ReplayOptions, ReplayedRows};
 use lineate_state::{
     catalog::sources::{Changes, Origin, Source},
     command::SourceMode,

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_node::sources::{FileOutcome, RejectedFile, SourceFile, SourceWriter};
+use lineate_node::sources::SourceFile;
 use lineate_state::{
     catalog::sources::{Changes, Known},
     command::{KnownFile, SourceStep},
@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::{
+    commit::{FileOutcome, RejectedFile, SourceWriter},
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     mirror,
     reader::{EXPIRY_COMPARISONS, Failure, is_sleep_over},

@@ -12,10 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use lineate_node::{
-    Error, Node,
-    sources::{ConvertedBatch, SourceWriter, SpooledRows},
-};
+use lineate_node::{Error, Node};
 use lineate_state::{
     catalog::sources::{ENVELOPE, KEY, is_timed_by_source},
     command::{SourceStep, StreamedFrom},
@@ -29,6 +26,7 @@ use tokio::{
 
 use crate::{
     Connectors,
+    commit::{ConvertedBatch, SourceWriter, SpooledRows},
     reader::{Batch, Columns, Commit, Event, Failure, Gap, Identity, Messages, Progress, Request, Sink},
     task::{TICK, Task, WITHOUT_CONNECTORS},
 };

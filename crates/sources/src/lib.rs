@@ -1,7 +1,7 @@
 //! Keeps views current from their sources (`docs/sources.md`, `docs/design/sources.md`).
 //!
 //! The leader runs a task for each source. [`Sources`] starts and ends them, and has the operations on a source. A task gets rows from a
-//! [`reader`] of a topic or table, or looks for `files` itself. It commits them with `lineate_node::sources`.
+//! [`reader`] of a topic or table, or looks for `files` itself. `messages` converts them, and `commit` writes them.
 //!
 //! Invariants:
 //! - rows, rejected messages and the new position are one command, which applies only at the position that its sender knew;
@@ -12,10 +12,13 @@
 
 #[doc(hidden)]
 pub mod bucket;
+#[doc(hidden)]
+pub mod commit;
 mod connection;
 mod files;
 mod following;
 mod listing;
+mod messages;
 mod mirror;
 mod operations;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::{
 
 use lineate_node::{
     Error,
-    sources::{ComparedFile, SourceFile, SourceWriter},
+    sources::{ComparedFile, SourceFile},
 };
 use lineate_state::{
     catalog::sources::is_timed_by_source,
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{
+    commit::SourceWriter,
     files::{self, IS_ARCHIVED, NEVER_MATCHED},
     listing::{DownloadOutcome, FilePattern, ListedFile, Listing, Place, hash_of_files},
     reader::Failure,

@@ -6,10 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lineate_node::{
-    Error, Node, Result,
-    sources::{Retried, SourceWriter},
-};
+use lineate_node::{Error, Node, Result};
 use lineate_state::{
     catalog::sources::{MessageFormat, Origin, Source},
     command::{KnownFile, SourceMode, SourceStep},
@@ -20,6 +17,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     Connections, Connectors,
+    commit::{Retried, SourceWriter},
     connection::System,
     files, following,
     listing::FilePattern,

@@ -20,16 +20,14 @@ use tokio::{
     sync::{mpsc::Sender, oneshot},
 };
 
-pub use lineate_node::{
-    api::{Content, Envelope, Messages, RowHistory, RowTiming},
-    sources::SurveyNeed,
-};
+pub use lineate_node::api::{Content, Envelope, Messages, RowHistory, RowTiming};
 pub use lineate_state::{
     catalog::sources::{Changes, MessageFormat, Origin, Source},
     command::{Offsets, SourcePosition as Position},
 };
 
 use crate::Connection;
+pub use crate::commit::SurveyNeed;
 
 /// How often a sleeping reader checks whether it should go on.
 const WAKE_PAUSE: Duration = Duration::from_millis(50);

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use lineate_node::sources::{SourceFile, SourceWriter};
+use lineate_node::sources::SourceFile;
 use lineate_state::{
     command::{SourcePosition, SourceStep},
     level::Level,
@@ -14,6 +14,7 @@ use lineate_types::Hash;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    commit::SourceWriter,
     files::{self, TaggedFile},
     listing::{ListedFile, Listing, Place, hash_of_files},
     reader::Failure,

@@ -5,14 +5,16 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 use lineate_node::{
     Error, Node, Result,
     api::{Messages, OnProgress, Progress},
-    sources::{HistoryReplay, ReplayOptions, ReplayedRows, SourceFile, SourceWriter, StateReplay},
+    sources::SourceFile,
 };
 use lineate_state::catalog::sources::{Changes, Origin, Source};
 use lineate_types::{Name, Principal, TimestampUs};
 use tokio::time::timeout;
 
 use crate::{
-    Sources, following,
+    Sources,
+    commit::{HistoryReplay, ReplayOptions, ReplayedRows, SourceWriter, StateReplay},
+    following,
     listing::{DownloadOutcome, FilePattern, Place},
     reader::{Event, Failure},
     task::Task,

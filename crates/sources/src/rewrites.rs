@@ -5,14 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::{
-    sources::{SourceFile, SourceWriter},
-    watched_path,
-};
+use lineate_node::{sources::SourceFile, watched_path};
 use lineate_state::LoadId;
 use lineate_types::{EventIdentity, Hash};
 
-use crate::{reader::Failure, task::Task};
+use crate::{commit::SourceWriter, reader::Failure, task::Task};
 
 /// The load whose vanished files a new one seems to replace. `content` is the tag of its bytes, and `listed` has the paths of all files
 /// that match now.

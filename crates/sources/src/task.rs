@@ -9,10 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lineate_node::{
-    Error, Node,
-    sources::{Observation, SourceWriter},
-};
+use lineate_node::{Error, Node, sources::Observation};
 use lineate_state::{
     Refusal,
     catalog::sources::{Origin, Source},
@@ -21,7 +18,7 @@ use lineate_state::{
 use lineate_types::{Name, TimestampUs};
 use tokio::{sync::Notify, time::sleep};
 
-use crate::{Connection, Connections, Connectors, files, following, reader::Failure};
+use crate::{Connection, Connections, Connectors, commit::SourceWriter, files, following, reader::Failure};
 
 pub(crate) const WITHOUT_CONNECTORS: &str = "this build reads only files; one with the default feature `connectors` also reads Kafka, PostgreSQL and Delta tables";
 /// How often a task that waits looks whether its source has changed.

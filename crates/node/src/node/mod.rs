@@ -218,11 +218,13 @@ impl Node {
         self.tasks().work(|_| change(node)).await
     }
 
-    pub(crate) fn replica(&self) -> &Replica {
+    #[doc(hidden)]
+    pub fn replica(&self) -> &Replica {
         &self.inner.replica
     }
 
-    pub(crate) fn observations(&self) -> &Observations {
+    #[doc(hidden)]
+    pub fn observations(&self) -> &Observations {
         &self.inner.observations
     }
 

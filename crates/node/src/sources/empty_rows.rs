@@ -10,7 +10,7 @@ const DOUBTFUL: u32 = 1_000;
 
 /// How many of the latest rows have no value in any feature, up to [`DOUBTFUL`], once some canonical rows follow. If no row has had one
 /// yet, a single row counts as that many. Deletions and the columns of envelopes do not count.
-pub(super) fn after(before: Option<u32>, view: &ViewDefinition, rows: &RecordBatch) -> Option<u32> {
+pub fn after(before: Option<u32>, view: &ViewDefinition, rows: &RecordBatch) -> Option<u32> {
     let schema = ViewSchema::of(view);
     let is_in_content = |name: &Name| view.source_of(name).is_none_or(|from| !is_in_envelope(from));
     let own = view.features.iter().zip(schema.features()).filter(|(feature, _)| is_in_content(&feature.name));

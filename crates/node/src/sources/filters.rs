@@ -1,72 +1,18 @@
-//! Counts what `where` skips, and notices what never comes: the fields and values of conditions, and the nulls of Kafka Connect.
+//! Says how many messages `where` has skipped, and notices what never comes: the fields and values of conditions, and the nulls of Kafka Connect.
 
 use lineate_state::{
     catalog::sources::{FieldCondition, Source},
     command::SeenFields,
 };
 
-use super::SourceWriter;
-use crate::{Result, api::Messages, work::seen_fields::fingerprint, write::FilterCounts};
+use crate::work::seen_fields::fingerprint;
 
 /// Stands in [`SeenFields::compared`] for a null in any optional column with a default.
-const KEPT_NULL: &str = "=null";
+pub const KEPT_NULL: &str = "=null";
 /// The notice about JSON whose schema is in a registry.
 pub(super) const UNEXAMINED_NULLS: &str = "the schemas of JSON are not read from the registry, so the check cannot tell whether Kafka \
                                            Connect sends defaults in place of nulls; make sure that `replace.null.with.default` is \
                                            `false` in its converter";
-
-impl SourceWriter<'_> {
-    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
-    pub(super) fn select_rows(&self, messages: Messages) -> Result<Messages> {
-        if self.stored.source.filter.is_none() && self.stored.source.deleted.is_none() {
-            return Ok(messages);
-        }
-        let (selected, counts) = self.targets.converter.select_rows(messages)?;
-        self.count_filtered(&counts);
-        Ok(selected)
-    }
-
-    /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.
-    pub(super) fn count_filtered(&self, counts: &FilterCounts) {
-        let source = &self.stored.source;
-        let tracks_values =
-            source.filter.is_some() || source.deleted.is_some() || counts.keeps_nulls.is_some();
-        if !tracks_values && !counts.has_unexamined_nulls {
-            return;
-        }
-        let key = (self.stored.project.clone(), source.view.clone());
-        let mut observations = self.node.observations().lock();
-        let Some(observation) = observations.get_mut(&key) else { return };
-        observation.skipped += counts.skipped;
-        observation.has_unexamined_nulls |= counts.has_unexamined_nulls;
-        if !tracks_values || !counts.has_compared {
-            return;
-        }
-        let mut seen = match observation.fields.take() {
-            Some((start, seen)) if start == self.stored.start => seen,
-            _ => self.stored.fields.clone().unwrap_or_default(),
-        };
-        // What the source no longer compares is forgotten.
-        let earlier = std::mem::take(&mut seen.compared);
-        let of_nulls = fingerprint(KEPT_NULL);
-        if let Some(has_come) = earlier.get(&of_nulls).copied().max(counts.keeps_nulls) {
-            seen.compared.insert(of_nulls, has_come);
-        }
-        for FieldCondition { path, .. } in source.filter.iter().chain(&source.deleted).flatten() {
-            let hash = fingerprint(path);
-            seen.compared
-                .insert(hash, counts.found_paths.contains(path) || earlier.get(&hash) == Some(&true));
-        }
-        for (position, condition) in source.filter.iter().chain(&source.deleted).flatten().enumerate() {
-            for (at, hash) in value_hashes(condition).into_iter().enumerate() {
-                let has_come =
-                    counts.found_values.contains(&(position, at)) || earlier.get(&hash) == Some(&true);
-                seen.compared.insert(hash, has_come);
-            }
-        }
-        observation.fields = Some((self.stored.start, seen));
-    }
-}
 
 /// Says so if a field that messages should have has never come, or no message has met a condition. `stored` has what was accepted.
 pub(super) fn doubt(
@@ -95,13 +41,13 @@ pub(super) fn doubt(
 }
 
 /// Whether [`doubt`] is about a field that has never come. That cannot be accepted, and hides the doubts that can.
-pub(super) fn shows_absent_field(seen: &SeenFields, stored: &SeenFields, source: &Source) -> bool {
+pub fn shows_absent_field(seen: &SeenFields, stored: &SeenFields, source: &Source) -> bool {
     !is_missed(seen, Some(stored), fingerprint(KEPT_NULL))
         && absent_fields(Some(seen), source).iter().any(|(_, is_optional)| !is_optional)
 }
 
 /// Ends the doubt about nulls, or else about the first condition that no message has met, and returns what was accepted.
-pub(super) fn accept_unmet(seen: &SeenFields, stored: &mut SeenFields, source: &Source) -> Option<String> {
+pub fn accept_unmet(seen: &SeenFields, stored: &mut SeenFields, source: &Source) -> Option<String> {
     if is_missed(seen, Some(&*stored), fingerprint(KEPT_NULL)) {
         stored.optional.insert(fingerprint(KEPT_NULL));
         return Some("the defaults of optional columns do not stand for nulls".to_owned());
@@ -127,7 +73,7 @@ fn is_missed(seen: &SeenFields, stored: Option<&SeenFields>, hash: u64) -> bool 
 }
 
 /// The keys in [`SeenFields::compared`] of the values of a condition.
-fn value_hashes(FieldCondition { path, values, .. }: &FieldCondition) -> Vec<u64> {
+pub fn value_hashes(FieldCondition { path, values, .. }: &FieldCondition) -> Vec<u64> {
     values.iter().map(|value| fingerprint(&format!("{path}={value}"))).collect()
 }
 

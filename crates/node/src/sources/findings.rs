@@ -2,22 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use lineate_state::{
-    catalog::sources::Origin,
-    command::{SourcePosition, SourceStep},
-    meta::StoredSource,
-};
-use lineate_types::{Principal, TimestampUs};
+use lineate_state::{catalog::sources::Origin, command::SourcePosition, meta::StoredSource};
+use lineate_types::TimestampUs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-
-use super::SourceWriter;
-use crate::Result;
 
 /// A doubt that lasts until an operator accepts it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum LastingDoubt {
+pub enum LastingDoubt {
     ErasedEvent,
     HiddenRow,
     /// The watcher of files sets this one, too.
@@ -33,18 +26,18 @@ pub(super) enum LastingDoubt {
 /// The fields of a position that hold them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct PositionFindings {
-    pub(super) doubts: BTreeSet<LastingDoubt>,
+pub struct PositionFindings {
+    pub doubts: BTreeSet<LastingDoubt>,
     /// When the first row expires that a comparison has stored under a later time than its own.
-    pub(super) restored_until: Option<i64>,
+    pub restored_until: Option<i64>,
     /// The history that an operator has allowed to start without the rows of earlier versions.
-    pub(super) unfilled: Option<u32>,
+    pub unfilled: Option<u32>,
     /// When a Delta table or a mirrored folder last removed a row.
-    pub(super) removed_at: Option<i64>,
+    pub removed_at: Option<i64>,
 }
 
 impl LastingDoubt {
-    fn finding(self, origin: &Origin) -> &'static str {
+    pub fn finding(self, origin: &Origin) -> &'static str {
         let is_topic = matches!(origin, Origin::Topic { .. });
         match self {
             Self::BackdatedRow if is_topic => {
@@ -103,12 +96,12 @@ impl LastingDoubt {
 }
 
 impl PositionFindings {
-    fn at(position: Option<&SourcePosition>) -> Self {
+    pub fn at(position: Option<&SourcePosition>) -> Self {
         position.and_then(|position| serde_json::from_str(&position.state).ok()).unwrap_or_default()
     }
 
     /// Replaces those of a position.
-    pub(super) fn store_in(&self, position: &mut SourcePosition) {
+    pub fn store_in(&self, position: &mut SourcePosition) {
         let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(&position.state) else { return };
         fields.retain(|name, _| !matches!(name.as_str(), "doubts" | "restored_until"));
         if !self.doubts.is_empty() {
@@ -127,77 +120,10 @@ impl PositionFindings {
     }
 }
 
-impl SourceWriter<'_> {
-    /// Those at the committed position.
-    pub(super) fn findings(&self) -> PositionFindings {
-        self.stored_position().and_then(|state| serde_json::from_str(&state).ok()).unwrap_or_default()
-    }
-
-    /// Adds new doubts to the step of a topic, and the stored ones, which its reader only learns when it starts.
-    pub(super) fn with_topic_doubts(
-        &self,
-        mut step: SourceStep,
-        mut doubts: BTreeSet<LastingDoubt>,
-    ) -> SourceStep {
-        if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
-            return step;
-        }
-        if step.position.is_none() && !doubts.is_empty() {
-            let meta = self.node.meta().read();
-            step.position = meta
-                .source(&self.stored.project, &self.stored.source.view)
-                .and_then(|stored| stored.position.clone());
-        }
-        doubts.extend(self.findings().doubts);
-        if let Some(position) = &mut step.position
-            && !doubts.is_empty()
-        {
-            let mut findings = PositionFindings::at(Some(&*position));
-            findings.doubts.extend(doubts);
-            findings.store_in(position);
-        }
-        step
-    }
-
-    /// Whether a comparison at this time would delete a row that has taken the place of a later one, because its own `ttl` has ended.
-    pub fn has_expired_rows(&self, at: TimestampUs) -> bool {
-        self.findings().restored_until.is_some_and(|until| until < at.0)
-    }
-
-    /// Ends the wait for a fill, the first lasting doubt, or else those about fields, and records that. Returns what was accepted.
-    ///
-    /// # Errors
-    /// It is outdated, the cluster is below level 15, or this node does not lead.
-    pub async fn accept_doubt(self, principal: &Principal) -> Result<Option<String>> {
-        let mut findings = PositionFindings::at(self.stored.position.as_ref());
-        let is_unfilled = self.check_filled().is_err();
-        let accepted = if is_unfilled {
-            findings.unfilled = Some(self.targets.newest.history.0);
-            Some("the newest version starts without the rows of earlier ones")
-        } else {
-            findings.doubts.pop_first().map(|doubt| doubt.finding(&self.stored.source.origin))
-        };
-        let Some((accepted, mut position)) = accepted.zip(self.stored.position.clone()) else {
-            return self.accept_absent_fields(principal).await;
-        };
-        findings.store_in(&mut position);
-        // Without the time of its last comparison, a Delta mirror reads its whole table.
-        if is_unfilled
-            && matches!(self.stored.source.origin, Origin::Delta { .. })
-            && let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(&position.state)
-        {
-            fields.retain(|name, _| name != "compared");
-            position.state = Value::Object(fields).to_string();
-        }
-        let step = SourceStep {
-            expected: Some(self.stored.number),
-            position: Some(position),
-            ..SourceStep::default()
-        };
-        let source = (&self.stored.project, &self.stored.source.view);
-        self.node.sources().step(principal, source, step, Some(accepted)).await?;
-        Ok(Some(accepted.to_owned()))
-    }
+/// When a table with a cursor was last compared with its view, as its position says (`docs/formats/state.md`).
+pub fn last_comparison(position: &SourcePosition) -> Option<TimestampUs> {
+    let fields: serde_json::Value = serde_json::from_str(&position.state).ok()?;
+    fields.get("compared")?.as_i64().map(TimestampUs)
 }
 
 /// The first lasting doubt of a source, with advice.

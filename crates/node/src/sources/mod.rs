@@ -1,32 +1,21 @@
-//! Commits what sources have read, and says how far they are (`docs/design/sources.md`). `lineate-sources` runs their tasks. Internal.
+//! Says how far sources are, and what may be wrong with them (`docs/design/sources.md`). Internal.
+//!
+//! `lineate-sources` runs their tasks and commits their rows. It does that with the parts of the write path that [`write`](self::write) exports.
 
-mod absent_fields;
-mod advice;
-mod appended_states;
-mod batches;
-mod change_times;
-mod comparison;
-mod decoding;
-mod empty_rows;
-mod erased_rows;
-mod file_rows;
-mod filters;
-mod findings;
-mod held_rows;
-mod key_schemas;
+pub mod empty_rows;
+pub mod filters;
+pub mod findings;
+pub mod held_rows;
 mod leader;
-mod lingering_keys;
-mod reconcile;
-mod rejected;
-mod repeated_times;
-mod replay;
-mod retry;
-mod row_versions;
-mod second_rows;
-mod spool;
-mod stored_values;
-mod superseded_states;
-mod writer;
+pub mod rejected;
+
+/// The parts of the write path that commit the rows of sources.
+pub mod write {
+    pub use crate::write::{
+        CopyGuard, EarlierVersion, Receiver, ReplayLoad, RevivalPeriods, SourceLoad, SourceRows, Target,
+        UploadedTable, is_read_without_ids, receivers,
+    };
+}
 
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
@@ -42,16 +31,13 @@ use crate::{
     api::{ForeignName, SourceState, SourceStatus},
 };
 pub use crate::{
-    work::sources::Observation,
+    work::{
+        seen_fields,
+        sources::{Observation, Observations},
+    },
     write::{ComparedFile, SourceFile},
 };
-pub use batches::ConvertedBatch;
-pub use comparison::UploadComparison;
-pub use lingering_keys::SurveyNeed;
-pub use replay::{HistoryReplay, ReplayOptions, ReplayedRows, StateReplay};
-pub use retry::Retried;
-pub use spool::{SpooledRows, last_comparison};
-pub use writer::{FileOutcome, RejectedFile, SourceWriter};
+pub use findings::last_comparison;
 
 /// The sources of views. Returned by [`Node::sources`].
 #[derive(Clone, Copy)]
@@ -173,7 +159,10 @@ impl SourcesHandle<'_> {
 }
 
 /// The newest version of a view, and what is stored about its source.
-fn stored_in<'m>(meta: &'m Meta, project: &Name, view: &Name) -> Result<(ViewId, &'m StoredSource)> {
+///
+/// # Errors
+/// The view does not exist, or has no source.
+pub fn stored_in<'m>(meta: &'m Meta, project: &Name, view: &Name) -> Result<(ViewId, &'m StoredSource)> {
     let id = meta.catalog().view(project, &VersionedName { name: view.clone(), version: None })?.id;
     match meta.source(project, view).filter(|_| meta.catalog().source(project, view).is_some()) {
         Some(stored) => Ok((id, stored)),
@@ -209,7 +198,7 @@ fn status_of(
     let counted = seen.fields.as_ref().filter(|(start, _)| *start == stored.start);
     let fields = counted.map(|(_, fields)| fields).or(stored.fields.as_ref());
     let of_features = newest.and_then(|(newest, _)| {
-        crate::work::seen_fields::doubt(fields?, stored.fields.as_ref(), meta.catalog().view_by_id(newest)?)
+        seen_fields::doubt(fields?, stored.fields.as_ref(), meta.catalog().view_by_id(newest)?)
     });
     // `--accept-gap` would end the doubt about fields, so that of the reader must not hide it.
     let of_fields = filters::doubt(fields, stored.fields.as_ref(), source).or(of_features);
@@ -231,7 +220,7 @@ fn status_of(
         error,
         retrying_for: failure.map(|(_, since)| microseconds(since)),
         doubt: findings::doubt(stored)
-            .or_else(|| reconcile::doubt(stored))
+            .or_else(|| doubt_of_unkeyed_deletions(stored))
             .or(shown_together)
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [
@@ -242,4 +231,17 @@ fn status_of(
         ]
         .concat(),
     }
+}
+
+/// Says so if states were deleted by messages with other keys. Only an operator knows whether those deletions are right.
+fn doubt_of_unkeyed_deletions(stored: &StoredSource) -> Option<String> {
+    (stored.fields.as_ref()?.trusts_unkeyed_deletions == Some(false)).then(|| {
+        format!(
+            "an entity was deleted by a message whose key does not name just that entity; that is only right if deletions have the \
+             whole old row (`REPLICA IDENTITY FULL`), and no entity gets a second row, not even as a replacement; if both hold, run \
+             `lineate source resume {} --accept-gap` once while the source is running; otherwise follow the table itself with \
+             `changes: mirror`",
+            stored.source.view
+        )
+    })
 }

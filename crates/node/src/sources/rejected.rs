@@ -9,11 +9,11 @@ use lineate_types::{EntityKey, Name, TimestampUs, ViewDefinition, limits};
 use crate::{Node, Result, api::Freshness};
 
 /// A commit time up to which this node has everything that was acknowledged.
-pub(super) async fn read_point(node: &Node) -> Result<TimestampUs> {
+pub async fn read_point(node: &Node) -> Result<TimestampUs> {
     node.replica().commands.read_within(Freshness::default()).await
 }
 
-pub(super) async fn count(node: &Node, project: &Name, view: &Name, up_to: TimestampUs) -> Result<u64> {
+pub async fn count(node: &Node, project: &Name, view: &Name, up_to: TimestampUs) -> Result<u64> {
     let rejected = node.meta().read().catalog().rejected_versions(project, view).pop().cloned();
     let Some(rejected) = rejected else { return Ok(0) };
     let add = |count: &mut u64, rows: RecordBatch| {
@@ -24,7 +24,7 @@ pub(super) async fn count(node: &Node, project: &Name, view: &Name, up_to: Times
 }
 
 /// Folds the first columns of the current rows of a view with rejected messages, or of those at some places.
-pub(super) async fn read<T: Default + Send + 'static>(
+pub async fn read<T: Default + Send + 'static>(
     node: &Node,
     rejected: &ViewDefinition,
     up_to: TimestampUs,

@@ -8,7 +8,8 @@
 pub(crate) mod copy_fills;
 pub(crate) mod low_priority;
 pub(crate) mod running;
-pub(crate) mod seen_fields;
+#[doc(hidden)]
+pub mod seen_fields;
 pub(crate) mod slots;
 pub(crate) mod sources;
 

@@ -10,7 +10,7 @@ use lineate_state::{
 use lineate_types::{Hash, Name, ViewDefinition, limits};
 
 /// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
-pub(crate) const MANY_ROWS: u32 = 1_000;
+pub const MANY_ROWS: u32 = 1_000;
 /// An optional field has stopped once its gap is so many times its longest one.
 const GAP_FACTOR: u32 = 10;
 /// An optional field is not missed until it has come so often.
@@ -20,7 +20,7 @@ const NAMED_FEATURES: usize = 8;
 
 /// Counts a batch or a file. `unknown` and `absent` are the columns of its notices. `rows_of` returns, for a feature and its position
 /// among the features, whether each row has its field.
-pub(crate) fn count(
+pub fn count(
     seen: &mut SeenFields,
     view: &ViewDefinition,
     unknown: &BTreeSet<String>,
@@ -46,7 +46,7 @@ pub(crate) fn count(
 }
 
 /// Notes fields that are left out.
-pub(crate) fn add_unknown<'a>(seen: &mut SeenFields, fields: impl Iterator<Item = &'a String>) {
+pub fn add_unknown<'a>(seen: &mut SeenFields, fields: impl Iterator<Item = &'a String>) {
     for field in fields.filter(|field| !field.is_empty()) {
         if seen.unknown.len() < limits::NOTICES {
             seen.unknown.insert(fingerprint(field) as u16);
@@ -55,7 +55,7 @@ pub(crate) fn add_unknown<'a>(seen: &mut SeenFields, fields: impl Iterator<Item 
 }
 
 /// Counts files by the notices of their reading, in the order of `names`.
-pub(crate) fn count_files<'a>(
+pub fn count_files<'a>(
     seen: &mut SeenFields,
     view: &ViewDefinition,
     names: impl Iterator<Item = &'a str>,
@@ -86,12 +86,7 @@ pub(crate) fn count_files<'a>(
 
 /// Keeps the doubts about renames after a file of a mirror was counted, since its files from before a rename can be read last. `before`
 /// has the counts without this file, and `stored` those of the last reading.
-pub(crate) fn keep_renames(
-    seen: &mut SeenFields,
-    before: &SeenFields,
-    stored: &SeenFields,
-    notices: &[Notice],
-) {
+pub fn keep_renames(seen: &mut SeenFields, before: &SeenFields, stored: &SeenFields, notices: &[Notice]) {
     let has_unknown = notices.iter().any(|notice| notice.kind == NoticeKind::Ignored);
     for (key, presence) in &mut seen.features {
         let renamed_in = |counts: &SeenFields| {
@@ -142,7 +137,7 @@ pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewD
 }
 
 /// Makes the features optional about which there is a doubt, and returns their names.
-pub(crate) fn accept(seen: &SeenFields, stored: &mut SeenFields, view: &ViewDefinition) -> Vec<String> {
+pub fn accept(seen: &SeenFields, stored: &mut SeenFields, view: &ViewDefinition) -> Vec<String> {
     let is_doubtful = |presence: &FieldPresence| {
         has_never_come(presence)
             || seems_renamed(presence, seen.unknown.len() as u32)
@@ -203,7 +198,7 @@ fn key_of(view: &ViewDefinition, feature: &Name) -> u64 {
     fingerprint(name_in_data(view, feature))
 }
 
-pub(crate) fn fingerprint(name: &str) -> u64 {
+pub fn fingerprint(name: &str) -> u64 {
     Hash::of(name.as_bytes()).as_bytes().first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }
 

@@ -24,29 +24,11 @@ pub struct Observation {
     /// The notices about its last rows.
     pub of_rows: Vec<String>,
     /// The messages that `where` has left out.
-    pub(crate) skipped: u64,
+    pub skipped: u64,
     /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.
-    pub(crate) fields: Option<(u32, SeenFields)>,
+    pub fields: Option<(u32, SeenFields)>,
     /// Whether Debezium has sent JSON whose schema, with the defaults of its columns, is in a registry.
-    pub(crate) has_unexamined_nulls: bool,
-}
-
-/// What `where` and `deleted` have seen in some messages.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct FilterCounts {
-    /// The messages that `where` has left out.
-    pub(crate) skipped: u64,
-    /// Whether any message was compared.
-    pub(crate) has_compared: bool,
-    /// The paths that some message has had.
-    pub(crate) found_paths: std::collections::BTreeSet<String>,
-    /// The values that some message has had: the position of their condition (`where`, then `deleted`), and their position in it.
-    pub(crate) found_values: std::collections::BTreeSet<(usize, usize)>,
-    /// True if an optional column with a default was null. Otherwise false if one that is read had its default, which Kafka Connect
-    /// can have written for a null.
-    pub(crate) keeps_nulls: Option<bool>,
-    /// Whether Debezium has sent JSON whose schema, with the defaults of its columns, is in a registry.
-    pub(crate) has_unexamined_nulls: bool,
+    pub has_unexamined_nulls: bool,
 }
 
 impl Observation {
@@ -58,15 +40,16 @@ impl Observation {
 
 /// What the tasks of all sources have seen.
 #[derive(Default)]
-pub(crate) struct Observations {
+#[doc(hidden)]
+pub struct Observations {
     by_view: Mutex<BTreeMap<(Name, Name), Observation>>,
     /// The rows that they have written, and the metrics have not counted yet.
-    pub(crate) uncounted_rows: AtomicU64,
+    pub uncounted_rows: AtomicU64,
 }
 
 impl Observations {
     /// By project and view.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<(Name, Name), Observation>> {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<(Name, Name), Observation>> {
         self.by_view.lock()
     }
 }

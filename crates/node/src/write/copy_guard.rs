@@ -52,8 +52,9 @@ impl LastCopies {
 }
 
 /// Guards the attempts to copy rows into one view version.
-pub(crate) struct CopyGuard {
-    pub(super) replica: Replica,
+#[doc(hidden)]
+pub struct CopyGuard {
+    pub replica: Replica,
     principal: Principal,
     pauses: Pauses,
     pause: Option<Arc<Pause>>,
@@ -104,7 +105,7 @@ impl CopyGuard {
     ///
     /// # Errors
     /// The attempt has failed for another reason, or was the last one.
-    pub(crate) fn settle<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
+    pub fn settle<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
         if !matches!(outcome, Err(Error::Refused(Refusal::PositionChanged))) {
             return outcome.map(Some);
         }

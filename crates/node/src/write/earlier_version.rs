@@ -12,17 +12,19 @@ use crate::{Error, Result};
 
 /// A view version that gets the rows written to its view.
 #[derive(Debug, Clone)]
-pub(crate) struct Receiver {
-    pub(crate) view: ViewDefinition,
+#[doc(hidden)]
+pub struct Receiver {
+    pub view: ViewDefinition,
     /// `None` for the version that the caller named.
-    pub(crate) earlier: Option<EarlierVersion>,
+    pub earlier: Option<EarlierVersion>,
     /// The keys of the copies of its events.
-    pub(crate) second_keys: Vec<Name>,
+    pub second_keys: Vec<Name>,
 }
 
 /// A version that gets rows without having been asked for.
 #[derive(Debug, Clone)]
-pub(crate) struct EarlierVersion {
+#[doc(hidden)]
+pub struct EarlierVersion {
     view: String,
     /// The name without the version, which stands for the newest one.
     name: String,
@@ -34,11 +36,8 @@ pub(crate) struct EarlierVersion {
 ///
 /// # Errors
 /// There is no such view; the message suggests the nearest name.
-pub(crate) fn receivers(
-    replica: &Replica,
-    project: Option<&Name>,
-    view: &VersionedName,
-) -> Result<Vec<Receiver>> {
+#[doc(hidden)]
+pub fn receivers(replica: &Replica, project: Option<&Name>, view: &VersionedName) -> Result<Vec<Receiver>> {
     let mut receivers: Vec<Receiver> = {
         let meta = replica.meta();
         let mut receivers = meta.catalog().receivers(&meta.catalog().project(project)?, view)?;
@@ -100,7 +99,7 @@ impl EarlierVersion {
     }
 
     /// Adds the reason why rows must fit this version to an error.
-    pub(super) fn explain(earlier: Option<&Self>, error: Error) -> Error {
+    pub fn explain(earlier: Option<&Self>, error: Error) -> Error {
         match earlier {
             Some(Self { view, name, read_by }) if error.kind() == ErrorKind::Invalid => {
                 Error::EarlierVersion {

@@ -31,19 +31,18 @@ use lineate_storage::blob::Lease;
 use lineate_types::{EventIdentity, Hash, Requester, SessionPosition, ViewDefinition, ViewId};
 
 pub(super) use self::files::without_created_time;
-pub use self::of_source::{ComparedFile, SourceFile};
-pub(crate) use self::{
+pub use self::{
     differences::UploadedTable,
-    of_source::{SourceLoad, SourceRows},
-    plan::plan,
+    of_source::{ComparedFile, SourceFile, SourceLoad, SourceRows},
     replayed::ReplayLoad,
-    values::{ValueFill, is_read_without_ids},
+    values::is_read_without_ids,
 };
 use self::{
     files::{Files, LoadedRows},
     recognition::recognise,
     sources::{Source, Sources},
 };
+pub(crate) use self::{plan::plan, values::ValueFill};
 use super::{
     copy_guard::LastCopies,
     earlier_version::{EarlierVersion, Receiver, receivers},

@@ -18,30 +18,25 @@ mod push;
 mod recent_notices;
 mod release;
 mod revival;
-mod source;
 mod uploads;
 mod withdraw;
 
-pub(crate) use copy_guard::CopyGuard;
-pub(crate) use earlier_version::{Receiver, receivers};
+pub use copy_guard::CopyGuard;
+pub use earlier_version::{EarlierVersion, Receiver, receivers};
 pub(crate) use file_withdrawal::FileWithdrawal;
 pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile, watched_path};
 pub(crate) use fill::{Versions, event_origins, fill};
-pub use ingest::{ComparedFile, SourceFile};
-pub(crate) use ingest::{
-    ReplayLoad, SourceLoad, SourceRows, UploadedTable, ValueFill, ingest, is_read_without_ids, plan,
+pub use ingest::{
+    ComparedFile, ReplayLoad, SourceFile, SourceLoad, SourceRows, UploadedTable, is_read_without_ids,
 };
+pub(crate) use ingest::{ValueFill, ingest, plan};
 pub(crate) use lineate_replica::fair_queue::FairQueue;
 pub(crate) use pauses::Pauses;
 pub(crate) use push::KeyClaims;
-pub use push::{InputRows, LATER_ROW, Push, Pusher, Written};
+pub use push::{InputRows, LATER_ROW, Push, Pusher, Target, Written};
 pub use recent_notices::RecentNotices;
 pub(crate) use release::release;
-pub(crate) use revival::RevivalPeriods;
-pub(crate) use source::{
-    ChangeKind, Converted, Converter, FilterCounts, Rejected, RejectedChange, RowChange,
-    has_keys_in_message_key, is_keyed_by_entity, rejected_rows,
-};
+pub use revival::RevivalPeriods;
 pub use uploads::{Upload, UploadSink, Uploads};
 pub use withdraw::WithdrawRequest;
 pub(crate) use withdraw::withdraw;

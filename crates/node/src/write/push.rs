@@ -105,11 +105,12 @@ pub struct Pusher {
 
 /// A view version that gets the rows.
 #[derive(Clone)]
-pub(super) struct Target {
-    pub(super) view: ViewDefinition,
-    pub(super) intake: Intake,
+#[doc(hidden)]
+pub struct Target {
+    pub view: ViewDefinition,
+    pub intake: Intake,
     /// `None` for the version that the caller named.
-    pub(super) earlier: Option<EarlierVersion>,
+    pub earlier: Option<EarlierVersion>,
 }
 
 /// Prepared rows.
@@ -292,7 +293,8 @@ impl Pusher {
     ///
     /// # Errors
     /// This node does not lead, or the rules were changed.
-    pub(crate) async fn prepare_step(
+    #[doc(hidden)]
+    pub async fn prepare_step(
         &self,
         rows: Vec<RecordBatch>,
         (of_rejected, rejected): (ViewDefinition, RecordBatch),
@@ -506,12 +508,7 @@ impl Pusher {
 }
 
 impl Target {
-    pub(super) fn of(
-        replica: &Replica,
-        receiver: Receiver,
-        reading: &Reading,
-        options: &FileOptions,
-    ) -> Self {
+    pub fn of(replica: &Replica, receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);
         let intake = Intake::new(&view)

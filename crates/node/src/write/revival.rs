@@ -9,11 +9,12 @@ use lineate_state::rows::History;
 use lineate_types::{TimestampUs, ViewDefinition};
 
 /// The event times at which erasures of second keys may have taken replaced versions from a view. The bounds are inclusive.
-pub(crate) struct RevivalPeriods(Vec<(TimestampUs, TimestampUs)>);
+#[doc(hidden)]
+pub struct RevivalPeriods(Vec<(TimestampUs, TimestampUs)>);
 
 impl RevivalPeriods {
     /// Locks the definitions, and then the rows.
-    pub(crate) fn of(replica: &Replica, view: &ViewDefinition) -> Self {
+    pub fn of(replica: &Replica, view: &ViewDefinition) -> Self {
         if !replica.erases_replaced_versions(view) {
             return Self(Vec::new());
         }
@@ -26,16 +27,16 @@ impl RevivalPeriods {
         Self(periods.collect())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn contains(&self, event_time: TimestampUs) -> bool {
+    pub fn contains(&self, event_time: TimestampUs) -> bool {
         self.overlaps(event_time, event_time)
     }
 
     /// Adds a warning, if one is due, to a text which says that a source may read old data again.
-    pub(crate) fn with_warning(&self, text: String) -> String {
+    pub fn with_warning(&self, text: String) -> String {
         if self.is_empty() {
             return text;
         }

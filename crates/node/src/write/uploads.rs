@@ -106,7 +106,8 @@ struct PartialFile {
 
 impl Uploads {
     /// Where a replay keeps its temporary files, and the reserve of that disk.
-    pub(crate) fn directory_for_replays(&self) -> (PathBuf, DiskReserve) {
+    #[doc(hidden)]
+    pub fn directory_for_replays(&self) -> (PathBuf, DiskReserve) {
         (self.directory.clone(), self.reserve.clone())
     }
 
@@ -350,7 +351,8 @@ impl Upload {
     }
 
     /// Opens the file under the name that its client knows. Unlike with [`Self::path`], what is read always has the hash of the upload.
-    pub(crate) fn open(&self, name: &str) -> lineate_intake::Result<ForeignFile> {
+    #[doc(hidden)]
+    pub fn open(&self, name: &str) -> lineate_intake::Result<ForeignFile> {
         match &self.in_place {
             Some(file) => ForeignFile::open_hashed(file.clone(), name),
             None => ForeignFile::open_as(&self.path, name),

@@ -1,7 +1,8 @@
 //! Loads only the rows in which files differ from a view.
 
-use lineate_node::{api::Reading, sources::UploadComparison};
+use lineate_node::api::Reading;
 use lineate_proto::v1::{IngestDifferencesRequest, IngestEvent, LoadReport, ingest_event::Event};
+use lineate_sources::commit::{UploadComparison, load_differences};
 
 use super::{governed, loads::load_request};
 use crate::{
@@ -36,8 +37,7 @@ pub fn ingest(app: &App, request: IngestDifferencesRequest) -> Result<Events<Ing
         app,
         request.project.clone(),
         move |progress| async move {
-            let rows =
-                worker.node().sources().load_differences(worker.principal(), request, how, progress).await?;
+            let rows = load_differences(worker.node(), worker.principal(), request, how, progress).await?;
             worker.metrics().rows_written(if plan { 0 } else { rows });
             Ok(LoadReport { rows, already_loaded: rows == 0, ..LoadReport::default() })
         },

@@ -208,7 +208,8 @@ impl<'a> WritesHandle<'a> {
     }
 
     /// Guards copies of the rows of a view into itself.
-    pub(crate) fn copy_guard(self, principal: &Principal, view: &lineate_types::ViewDefinition) -> CopyGuard {
+    #[doc(hidden)]
+    pub fn copy_guard(self, principal: &Principal, view: &lineate_types::ViewDefinition) -> CopyGuard {
         CopyGuard::new(&self.node.inner.replica, &self.node.inner.pauses, principal, view, view)
     }
 
@@ -364,7 +365,8 @@ impl<'a> WritesHandle<'a> {
         )
     }
 
-    pub(crate) fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
+    #[doc(hidden)]
+    pub fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
         let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());
         Pusher::new(replica.clone(), fair_queue, pauses.clone(), principal.clone(), receivers, &reading)

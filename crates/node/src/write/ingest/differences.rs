@@ -20,10 +20,11 @@ use crate::{
 };
 
 /// The files of a request, and the versions that get their rows.
-pub(crate) struct UploadedTable {
+#[doc(hidden)]
+pub struct UploadedTable {
     /// The version that was asked for.
-    pub(crate) view: ViewDefinition,
-    pub(crate) receivers: Vec<Receiver>,
+    pub view: ViewDefinition,
+    pub receivers: Vec<Receiver>,
     sources: Sources,
     run: Option<Hash>,
 }
@@ -33,7 +34,7 @@ impl UploadedTable {
     ///
     /// # Errors
     /// There is no such view, an upload is gone, or a format is unknown.
-    pub(crate) async fn take(replica: &Replica, uploads: &Uploads, request: LoadRequest) -> Result<Self> {
+    pub async fn take(replica: &Replica, uploads: &Uploads, request: LoadRequest) -> Result<Self> {
         let taken: Vec<_> = request.files.iter().map(|file| uploads.take(file.upload)).collect();
         let receivers = receivers(replica, request.project.as_ref(), &request.view)?;
         let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
@@ -46,11 +47,7 @@ impl UploadedTable {
     ///
     /// # Errors
     /// A file does not fit.
-    pub(crate) fn read(
-        &self,
-        receiver: &Receiver,
-        take: &mut dyn FnMut(&RecordBatch) -> Result<()>,
-    ) -> Result<()> {
+    pub fn read(&self, receiver: &Receiver, take: &mut dyn FnMut(&RecordBatch) -> Result<()>) -> Result<()> {
         let Receiver { view, earlier, .. } = receiver;
         let intake = self.sources.intake(view, Reading::default()).with_rounding(earlier.is_none());
         let outcome = self.sources.files.iter().try_for_each(|file| -> Result<()> {
@@ -66,7 +63,7 @@ impl UploadedTable {
     ///
     /// # Errors
     /// A rule rejects a row, rows were erased meanwhile, or the disk is full. Then nothing is committed.
-    pub(crate) async fn load(
+    pub async fn load(
         &self,
         replica: &Replica,
         notices: &RecentNotices,

@@ -42,7 +42,8 @@ impl SourceFile {
     ///
     /// # Errors
     /// It does not fit.
-    pub(crate) async fn send_rows(
+    #[doc(hidden)]
+    pub async fn send_rows(
         &self,
         replica: &Replica,
         view: &ViewDefinition,
@@ -102,19 +103,21 @@ impl ComparedFile {
 }
 
 /// What a source loads.
-pub(crate) struct SourceLoad {
+#[doc(hidden)]
+pub struct SourceLoad {
     /// The versions that get the rows.
-    pub(crate) receivers: Vec<Receiver>,
-    pub(crate) rows: SourceRows,
+    pub receivers: Vec<Receiver>,
+    pub rows: SourceRows,
     /// The files of a mirror from which the rows come.
-    pub(crate) compared: Vec<ComparedFile>,
+    pub compared: Vec<ComparedFile>,
     /// The view for rejected messages, and a file with its new rows.
-    pub(crate) rejected: Option<(ViewDefinition, SourceFile)>,
-    pub(crate) step: SourceStep,
-    pub(crate) requester: Requester,
+    pub rejected: Option<(ViewDefinition, SourceFile)>,
+    pub step: SourceStep,
+    pub requester: Requester,
 }
 
-pub(crate) enum SourceRows {
+#[doc(hidden)]
+pub enum SourceRows {
     /// Files that all versions read.
     Files(Vec<SourceFile>),
     /// The same rows, converted for each version. Empty if there are none.
@@ -128,7 +131,7 @@ impl SourceLoad {
     ///
     /// # Errors
     /// A file does not fit, the disk is full, or the step is outdated. Then nothing is committed.
-    pub(crate) async fn run(
+    pub async fn run(
         self,
         replica: &Replica,
         notices: &RecentNotices,

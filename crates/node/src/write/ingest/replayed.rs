@@ -14,24 +14,25 @@ use crate::{
     write::{CopyGuard, Receiver, RecentNotices, WithdrawRequest},
 };
 
-pub(crate) struct ReplayLoad {
+#[doc(hidden)]
+pub struct ReplayLoad {
     /// The newest version of its history, with the names that its columns have in the file.
-    pub(crate) view: ViewDefinition,
+    pub view: ViewDefinition,
     /// Its canonical rows, which the rules have passed.
-    pub(crate) file: SourceFile,
+    pub file: SourceFile,
     /// The commit time up to which the stored rows were compared.
-    pub(crate) up_to: TimestampUs,
+    pub up_to: TimestampUs,
     /// The first and the last commit whose place it takes, if it does.
-    pub(crate) rewritten: Option<(TimestampUs, TimestampUs)>,
+    pub rewritten: Option<(TimestampUs, TimestampUs)>,
     /// The erasures from before the source was read.
-    pub(crate) erased: ErasedKeys,
-    pub(crate) requester: Requester,
+    pub erased: ErasedKeys,
+    pub requester: Requester,
 }
 
 impl ReplayLoad {
     /// # Errors
     /// A write has outdated it, rows were erased, or the disk is full. Then nothing is committed.
-    pub(crate) async fn run(
+    pub async fn run(
         self,
         replica: &Replica,
         notices: &RecentNotices,

@@ -426,7 +426,8 @@ fn is_id(view: &ViewDefinition, feature: &Feature) -> bool {
 }
 
 /// Whether another view is computed from these rows through a version with `identity: row`.
-pub(crate) fn is_read_without_ids(replica: &Replica, view: &ViewDefinition) -> bool {
+#[doc(hidden)]
+pub fn is_read_without_ids(replica: &Replica, view: &ViewDefinition) -> bool {
     let meta = replica.meta();
     let mut inputs = meta
         .catalog()

@@ -74,11 +74,8 @@ impl SourceFile {
     ///
     /// # Errors
     /// Those of [`Self::overlapping_loads`].
-    pub(crate) async fn hidden_feature(
-        &self,
-        replica: &Replica,
-        view: &ViewDefinition,
-    ) -> Result<Option<Name>> {
+    #[doc(hidden)]
+    pub async fn hidden_feature(&self, replica: &Replica, view: &ViewDefinition) -> Result<Option<Name>> {
         if view.identity == Some(EventIdentity::Row) {
             return Ok(None);
         }

@@ -1,0 +1,301 @@
+//! Compares a table with its view, and finds the rows that make them equal (`docs/mirrors.md`). All kinds of source use it.
+//!
+//! Each row of both sides becomes a [digest](digests). These are [sorted on the disk](sorter), so memory depends neither on the number of
+//! rows nor on how many one key has. One pass over them [decides](decisions), and a second reading fetches the rows to write.
+
+mod decisions;
+mod digests;
+mod history;
+mod own_rows;
+mod rejections;
+mod sorter;
+mod uploaded;
+mod version;
+
+use std::sync::Arc;
+
+use arrow::array::AsArray;
+use lineate_node::{
+    Error, Result,
+    sources::{SourceFile, rejected, write::SourceRows},
+};
+use lineate_replica::read::{WantedRows, WantedVersions};
+use lineate_segment::{schema::ViewSchema, segment::TimeRange};
+use lineate_state::{
+    catalog::sources::{Origin, is_timed_by_source, name_in_data},
+    level::Level,
+};
+use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limits};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::digests::RejectedKeys;
+pub use self::uploaded::{UploadComparison, load_differences};
+use self::{
+    decisions::DecisionRules,
+    digests::RowDigester,
+    own_rows::OwnRows,
+    version::{HoldingRules, VersionComparison},
+};
+use super::SourceWriter;
+
+/// How a table is compared.
+#[derive(Clone, Copy)]
+pub(super) struct Comparison {
+    /// When its differences were made or seen.
+    pub(super) at: TimestampUs,
+    /// Whether stored rows that it lacks are deleted.
+    pub(super) deletes: bool,
+}
+
+/// The converted rows of a table.
+pub(super) struct SpooledTable {
+    /// One for each version. Empty if there are no rows.
+    pub(super) files: Vec<SourceFile>,
+    pub(super) rejected_keys: RejectedKeys,
+    /// False if these are only the rows that a cursor has found.
+    pub(super) is_whole: bool,
+}
+
+/// What a comparison has found. The numbers are those of the newest version.
+pub(super) struct Differences {
+    pub(super) rows: SourceRows,
+    pub(super) written: u64,
+    /// The stored rows that the table lacks, whether or not they are deleted.
+    pub(super) vanished: u64,
+    /// Whether a changed row states the created time of the one that it replaces.
+    pub(super) repeats_created_time: bool,
+    /// When the first row of any version expires that stands in for a later one.
+    pub(super) restored_until: Option<i64>,
+}
+
+impl SourceWriter<'_> {
+    /// The age at which a comparison writes unchanged rows again, so that they do not expire. `None` if it never does.
+    pub(crate) fn renewal_period(&self) -> Option<DurationUs> {
+        self.views().filter_map(|view| self.renewal_period_of(view)).min_by_key(|period| period.0)
+    }
+
+    /// Counts the keys or events that the view has now, for a cursor that does not compare them. `None` if the definition says what becomes
+    /// of deleted rows, or cannot say so.
+    ///
+    /// # Errors
+    /// A segment is damaged, or this node does not lead.
+    pub(crate) async fn count_view_rows(&self) -> Result<Option<u64>> {
+        let source = &self.stored.source;
+        if source.compare.is_some() || source.changes.is_some() || self.level() < Level::FEEDS {
+            return Ok(None);
+        }
+        let view = Arc::new(self.targets.newest.clone());
+        let has_events = view.identity.is_some();
+        let columns = [ViewSchema::of(&view).deleted()];
+        let up_to = rejected::read_point(self.node).await?;
+        let now = self.node.time().now().max(self.node.time().time_of(up_to));
+        let versions = if has_events { WantedVersions::All } else { WantedVersions::LatestAt(now) };
+        // Earlier rows are usually loaded from elsewhere.
+        let event_times = TimeRange { min: source.since.unwrap_or(TimestampUs::MIN), max: TimestampUs::MAX };
+        let wanted = WantedRows { versions, keys: None, event_times };
+        let stored = self.node.reads().open_rows(view, up_to, wanted, Arc::default()).await?;
+        let stored = if has_events { stored.events_at(now) } else { stored };
+        let stop = CancellationToken::new();
+        let _stopping = stop.clone().drop_guard();
+        let counting = tokio::task::spawn_blocking(move || {
+            let mut count: u64 = 0;
+            stored.read(0..limits::BUCKETS, &columns, None, &mut |rows| {
+                count += rows.column(0).as_boolean().false_count() as u64;
+                if stop.is_cancelled() { Err(Error::Cancelled) } else { Ok(()) }
+            })?;
+            Ok::<_, Error>(Some(count))
+        });
+        counting.await?
+    }
+
+    /// Checks that a comparison would not give today's rows to the earlier labels of a version that has started empty. Internal.
+    ///
+    /// # Errors
+    /// The version must be filled first.
+    pub(crate) fn check_filled(&self) -> Result<()> {
+        let view = &self.targets.newest;
+        let has_compared = self.stored.source.rereads_table() && self.stored.position.is_some();
+        let is_accepted = self.findings().unfilled == Some(view.history.0);
+        if !has_compared || is_accepted || view.created_time.is_none() || is_timed_by_source(view) {
+            return Ok(());
+        }
+        let meta = self.node.meta().read();
+        let has_rows = meta.loads_of(view.history).any(|(_, load)| load.rows > 0);
+        let name = VersionedName { name: view.name.clone(), version: None };
+        let Ok((_, earlier)) = meta.catalog().filling(&view.project, &name, None) else { return Ok(()) };
+        // A fill would not copy withdrawn rows.
+        let has_standing_rows = |version: &ViewDefinition| {
+            meta.loads_of(version.history).any(|(_, load)| load.rows > 0 && meta.withdrawn_at(load).is_none())
+        };
+        let has_past =
+            earlier.into_iter().any(|version| version.created_time.is_some() && has_standing_rows(version));
+        if !has_past || has_rows {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!(
+            "{view} is empty, and a comparison would give today's rows to earlier labels; run `lineate fill {0}` to keep the past, or \
+             `lineate source resume {0} --accept-gap` and then `lineate source replay {0}` to start from today's rows",
+            view.name
+        )))
+    }
+
+    /// Compares a table with each version that gets rows. Commits nothing.
+    pub(super) async fn compare(
+        &self,
+        table: SpooledTable,
+        origin: &str,
+        how: Comparison,
+    ) -> Result<Differences> {
+        let SpooledTable { files, rejected_keys, is_whole } = table;
+        let replica = self.node.replica();
+        let newest = &self.targets.newest;
+        let up_to = rejected::read_point(self.node).await?;
+        let erased = replica.erased_keys().await?;
+        let rejected_keys = Arc::new(rejected_keys);
+        let rules = replica.rules_of(newest)?.filter(|rules| rules.held_view().is_some());
+        let holding = rules.zip(files.first().cloned()).map(|(rules, table)| HoldingRules {
+            rules,
+            schema: ViewSchema::of(newest),
+            table,
+        });
+        let has_cursor = self.cursor().is_some();
+        let stop = CancellationToken::new();
+        let _stopping = stop.clone().drop_guard();
+
+        let mut changed = Vec::new();
+        let mut counts = None;
+        let mut restored_until: Option<i64> = None;
+        for (position, receiver) in self.targets.receivers.iter().enumerate() {
+            let view = &receiver.view;
+            if how.deletes && view.keys != newest.keys {
+                return Err(Error::Invalid(format!(
+                    "{view} has other keys than the newest version; `lineate retire view:{view}` ends its use"
+                )));
+            }
+            let (digester, kept_for) = {
+                let meta = self.node.meta().read();
+                (
+                    RowDigester::new(meta.catalog(), view, has_cursor, how.at),
+                    meta.catalog().kept_for(view.history),
+                )
+            };
+            let comparison = VersionComparison {
+                node: self.node.clone(),
+                view: view.clone(),
+                table: files.get(position).cloned(),
+                is_whole_table: is_whole,
+                holding: holding.clone(),
+                rejected: rejected_keys.clone(),
+                erased: erased.of_view(replica, view),
+                digester,
+                own_rows: OwnRows::default(),
+                rules: self.decision_rules(view, how, is_whole),
+                needs_only_latest: view.identity.is_none() && is_timed_by_source(view) && !has_cursor,
+                kept_from: kept_for
+                    .map_or(TimestampUs::MIN, |period| self.node.time().now().saturating_sub(period)),
+                up_to,
+                origin: origin.to_owned(),
+                stop: stop.clone(),
+            };
+            let (file, written, finder) = tokio::task::spawn_blocking(move || comparison.run()).await??;
+            changed.push(file);
+            counts = counts.or(Some((written, finder.vanished, finder.repeats_created_time)));
+            restored_until = restored_until.into_iter().chain(finder.restored_until).min();
+        }
+        let (written, vanished, repeats_created_time) = counts.unwrap_or_default();
+        Ok(Differences {
+            rows: SourceRows::Compared(changed),
+            written,
+            vanished,
+            repeats_created_time,
+            restored_until,
+        })
+    }
+
+    /// Returns those rejected rows of a table that are not stored yet. If they are all that it has, the other stored ones are removed.
+    pub(super) async fn compare_rejected(
+        &self,
+        spooled: Option<SourceFile>,
+        is_whole: bool,
+        name: String,
+    ) -> Result<Option<SourceFile>> {
+        let node = self.node.clone();
+        let view = Arc::new(self.targets.rejected.clone());
+        let up_to = rejected::read_point(self.node).await?;
+        let versions = WantedVersions::LatestAt(node.time().now().max(node.time().time_of(up_to)));
+        let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
+        let stored = self.node.reads().open_rows(view.clone(), up_to, wanted, Arc::default()).await?;
+        let comparing =
+            move || rejections::changed_rejections(&node, &view, &stored, spooled.as_ref(), is_whole, name);
+        tokio::task::spawn_blocking(comparing).await?
+    }
+
+    /// The column that says when a row of the table was last changed.
+    pub(super) fn cursor(&self) -> Option<&str> {
+        match &self.stored.source.origin {
+            Origin::Table { cursor, .. } => cursor.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Whether each update of a row gives it a later event time.
+    pub(super) fn is_timed_by_cursor(&self, view: &ViewDefinition) -> bool {
+        let event_time = name_in_data(view, &view.event_time);
+        self.cursor()
+            .is_some_and(|cursor| is_timed_by_source(view) || cursor.eq_ignore_ascii_case(event_time))
+    }
+
+    /// The least cursor value that is not read yet. `None` during the first read, which ends with a comparison.
+    fn next_cursor_value(&self) -> Option<i64> {
+        let fields: serde_json::Value = serde_json::from_str(&self.stored_position()?).ok()?;
+        fields.get("compared").and(fields.get("next"))?.as_i64()
+    }
+
+    /// The longest `ttl` with which a version's history can be read.
+    fn longest_ttl(&self, view: &ViewDefinition) -> Option<DurationUs> {
+        let meta = self.node.meta().read();
+        let mut longest = view.ttl?;
+        for version in meta.catalog().views_in(view.history) {
+            longest = longest.max(version.ttl?);
+        }
+        Some(longest)
+    }
+
+    fn decision_rules(&self, view: &ViewDefinition, how: Comparison, is_whole: bool) -> DecisionRules {
+        let source = &self.stored.source;
+        let is_timed_by_cursor = self.is_timed_by_cursor(view);
+        let can_miss_moves = !is_whole && !is_timed_by_cursor && source.deletes_vanished_rows();
+        // The clock of a Delta table can be ahead. Its deletions count from now, so the rows that replace them must, too.
+        let at = if is_timed_by_source(view) { how.at } else { how.at.min(self.node.time().now()) };
+        DecisionRules {
+            at: at.0,
+            deletes: how.deletes,
+            restores_latest: is_timed_by_cursor && source.compare.is_some(),
+            writes_all: !is_whole && source.compare.is_none(),
+            is_ordered: !is_whole || matches!(source.origin, Origin::Files { .. }),
+            has_events: view.identity.is_some(),
+            has_created_time: view.created_time.is_some(),
+            is_timed_by_source: is_timed_by_source(view),
+            holds_rows: view.id == self.targets.newest.id,
+            renews_until: self.renewal_period_of(view).map(|period| how.at.saturating_sub(period).0),
+            expired_before: self.longest_ttl(view).map(|ttl| at.saturating_sub(ttl).0),
+            moved_before: if can_miss_moves { self.next_cursor_value() } else { None },
+        }
+    }
+
+    /// Half of the shortest `ttl` with which a version's history is read.
+    fn renewal_period_of(&self, view: &ViewDefinition) -> Option<DurationUs> {
+        if view.identity.is_some() || !is_timed_by_source(view) {
+            return None;
+        }
+        let meta = self.node.meta().read();
+        let catalog = meta.catalog();
+        let mut periods = vec![view.ttl, catalog.kept_for(view.history)];
+        let features = catalog.live_services().flat_map(|service| &service.features);
+        for served in features.filter_map(|feature| catalog.view_by_id(feature.view)) {
+            let read = catalog.with_inputs(served).into_iter().filter(|read| read.history == view.history);
+            periods.extend(read.map(|read| read.ttl));
+        }
+        periods.into_iter().flatten().map(|period| period.0 / 2).min().map(DurationUs)
+    }
+}

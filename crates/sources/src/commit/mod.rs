@@ -1,0 +1,34 @@
+//! Commits what sources have read (`docs/design/sources.md`). `lineate_node::sources` says how far they are. Internal.
+
+mod absent_fields;
+mod advice;
+mod appended_states;
+mod batches;
+mod change_times;
+mod comparison;
+mod decoding;
+mod erased_rows;
+mod file_rows;
+mod filters;
+mod findings;
+mod key_schemas;
+mod lingering_keys;
+mod reconcile;
+mod repeated_times;
+mod replay;
+mod retry;
+mod row_versions;
+mod second_rows;
+mod spool;
+mod stored_values;
+mod superseded_states;
+mod writer;
+
+pub(crate) use batches::ConvertedBatch;
+pub use comparison::{UploadComparison, load_differences};
+pub use lingering_keys::SurveyNeed;
+pub(crate) use replay::{HistoryReplay, StateReplay};
+pub use replay::{ReplayOptions, ReplayedRows};
+pub use retry::Retried;
+pub(crate) use spool::SpooledRows;
+pub(crate) use writer::{FileOutcome, RejectedFile, SourceWriter};
