@@ -88,6 +88,9 @@ pub const LINTS: &[Stage<'static>] = &[&[&["clippy", "doc"]]];
 /// The steps that change the machine. They only run if they are asked for.
 pub const INSTALL: [&str; 2] = ["build-tools", "packages"];
 
+/// The steps that share the first build of the README, which is not incremental.
+const OF_FIRST_BUILD: [&str; 2] = ["test-quick", "demo"];
+
 /// The arguments of cargo in the first command of the README.
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
 
@@ -192,6 +195,12 @@ pub fn step(name: &str) -> Option<&'static Step> {
     STEPS.iter().find(|step| step.name == name)
 }
 
+/// Whether these steps use the first build of the README. If they were incremental, they would compile our crates a second time. Internal.
+#[doc(hidden)]
+pub fn shares_first_build(steps: &[&Step]) -> bool {
+    steps.iter().any(|step| OF_FIRST_BUILD.contains(&step.name))
+}
+
 /// Runs steps in order, stopping at the first failure unless told to go on; true if none failed.
 pub fn run(context: &Context, steps: &[&Step], keep_going: bool) -> bool {
     let names: Vec<_> = steps.iter().map(|step| step.name).collect();
@@ -207,7 +216,7 @@ pub fn steps_of(stages: &[Stage<'_>]) -> Vec<&'static Step> {
 pub fn run_stages(context: &Context, stages: &[Stage<'_>], steps: &[&Step], keep_going: bool) -> bool {
     let start = Instant::now();
     let listed = Tree::read(&context.root).map(|tree| skips::listed(&tree)).unwrap_or_default();
-    let is_ci = std::env::var_os("CI").is_some_and(|value| value == "true");
+    let is_ci = process::is_ci();
     let has_failed = AtomicBool::new(false);
     let run_step = |step: &&Step| {
         println!("\n=== {}: {}", step.name, step.about);
@@ -343,8 +352,7 @@ fn build(context: &Context) -> Result<Outcome, Error> {
 }
 
 fn optimised(context: &Context) -> Result<Outcome, Error> {
-    println!("the program is {}", programs::build_incremental_release(&context.root)?.display());
-    Ok(found(0))
+    programs::build_for_profiling(&context.root, programs::Parts::All).map(|()| found(0))
 }
 
 fn semver(context: &Context) -> Result<Outcome, Error> {
@@ -570,6 +578,12 @@ mod tests {
         planned.sort_unstable();
         names.sort_unstable();
         assert_eq!(planned, names);
+    }
+
+    #[test]
+    fn only_the_gates_share_the_first_build() {
+        assert_eq!([QUICK, REST, LONG].map(|gate| shares_first_build(&steps_of(gate))), [true, true, false]);
+        assert!(!shares_first_build(&steps_of(&[&[&["build", "test", "python"]]])));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::{
 use xtask::{
     explore, fuzz,
     gate::{self, Context, STEPS, Stage, Step},
-    heavy, picture, programs, python, screenshot, tidy, tree, wheel,
+    heavy, picture, process, programs, python, screenshot, tidy, tree, wheel,
 };
 
 /// What `quick` says at its end.
@@ -23,6 +23,10 @@ This left out:
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
+    let request = Request::parse(&words);
+    if !matches!(&request, Ok(Request::Run { steps, .. }) if gate::shares_first_build(steps)) {
+        process::compile_incrementally();
+    }
     match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("demo-picture", rest)) => return draw(picture::make, rest),
         Some(("console-picture", rest)) => return draw(screenshot::make, rest),
@@ -34,10 +38,13 @@ fn main() -> ExitCode {
         Some(("explore", rest)) => return run_explore(rest),
         Some(("fuzz", rest)) => return run_fuzz(rest),
         Some(("heavy", rest)) => return exit_code(heavy::run(&tree::root(), rest)),
+        Some(("optimised", [option])) if option == "--without-sql" => {
+            return exit_code(programs::build_for_profiling(&tree::root(), programs::Parts::WithoutSql));
+        }
         Some(("wheel", rest)) => return pack(rest),
         _ => {}
     }
-    match Request::parse(&words) {
+    match request {
         Ok(Request::Help) => {
             println!("{}", help());
             ExitCode::SUCCESS
@@ -170,6 +177,9 @@ impl Request {
                     stages.extend(gate::LONG);
                     keep_going = true;
                 }
+                "--without-sql" => {
+                    return Err("write `cargo xtask optimised --without-sql`, and nothing else".into());
+                }
                 "--install" => install = true,
                 "--keep-going" => keep_going = true,
                 "--nextest" => context.nextest = true,
@@ -211,6 +221,7 @@ The tasks of this repository.
 
   cargo xtask check [CRATE...]                  whether these crates compile, such as `state`; without one, the whole workspace
   cargo xtask optimised                         a whole optimised program for profiles and comparisons, in target/optimised/release
+  cargo xtask optimised --without-sql           the same without SQL and connectors, which is built sooner, in target/optimised-without-sql/release
   cargo xtask quick                             the tests that need only Rust and a C compiler; it installs nothing
   cargo xtask rest [--install]                  the other tests of CI: SQL, the command line, real clusters, Python
   cargo xtask ci [--install]                    the whole gate: both of these, then clippy and rustdoc
@@ -239,6 +250,10 @@ Examples:
   cargo xtask fmt tidy layers                   what to run before a commit
   cargo xtask test -- -p lineate-segment        the tests of one crate
   cargo xtask python -- -k oracle               some Python tests
+  cargo xtask python -- python/tests/FILE.py    the tests of one file, which start sooner
+
+Our crates are compiled incrementally, except in CI and in `quick`, `rest` and `ci`, which share the README's first
+build. After `. .ci/env`, all commands share their compiled dependencies with .ci/run.
 
 A step that cannot run here is skipped, named in the table at the end with its reason; docs/testing.md lists
 every skip there is, and one that is not listed fails. Exit code: 0 passed, 1 failed, 2 wrong usage."

@@ -5,10 +5,16 @@ use std::{
     io::{self, BufRead, BufReader, IsTerminal, Read, Write},
     path::Path,
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
     thread,
 };
 
 use crate::{Error, skips};
+
+/// Overrides the profile `quick`. Cargo never compiles dependencies incrementally, so both kinds of build share them.
+const INCREMENTAL_SETTING: &str = "CARGO_PROFILE_QUICK_INCREMENTAL";
+/// Whether [`compile_incrementally`] is in effect.
+static IS_INCREMENTAL: AtomicBool = AtomicBool::new(false);
 
 /// What a program run in the open left behind.
 #[derive(Debug, Default)]
@@ -17,12 +23,27 @@ pub struct Finished {
     pub skips: Vec<String>,
 }
 
+/// Makes all later builds of our crates in the profile `quick` incremental, unless this is CI or the environment has chosen. Tests that build
+/// the program inherit the choice. Internal.
+#[doc(hidden)]
+pub fn compile_incrementally() {
+    IS_INCREMENTAL.store(!is_ci() && std::env::var_os(INCREMENTAL_SETTING).is_none(), Ordering::Relaxed);
+}
+
+/// Whether this is a run of CI.
+pub(crate) fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
+}
+
 /// A command that runs `cargo` in `root`, the one that runs this program if there is one.
 pub fn cargo(root: &Path) -> Command {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = in_directory(root, &program);
     if io::stdout().is_terminal() {
         command.env("CARGO_TERM_COLOR", "always");
+    }
+    if IS_INCREMENTAL.load(Ordering::Relaxed) {
+        command.env(INCREMENTAL_SETTING, "true");
     }
     command
 }

@@ -20,12 +20,28 @@ pub(crate) const ALL_TARGETS: [&str; 3] = ["--bins", "--examples", "--tests"];
 /// The profile of the README's first command. All steps use it, so that nothing is compiled twice.
 pub(crate) const PROFILE: &str = "quick";
 
+/// What an optimised program can do. Internal.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Parts {
+    /// Everything.
+    All,
+    /// Neither SQL nor the connectors, whose libraries take a third of a build.
+    WithoutSql,
+}
+
 /// Builds all programs, and returns their directory.
 ///
 /// # Errors
 /// Something does not build.
 pub fn build(root: &Path) -> Result<PathBuf, Error> {
     process::show(cargo(root, "build").arg("--bins")).map(|_| directory(root))
+}
+
+/// Builds only `lineate`, and returns its path.
+pub(crate) fn build_lineate(root: &Path) -> Result<PathBuf, Error> {
+    let arguments = ["build", "--locked", "--profile", PROFILE, "--package", "lineate"];
+    process::show(process::cargo(root).args(arguments)).map(|_| directory(root).join("lineate"))
 }
 
 /// Builds `lineate` in the profile of the running program, and returns its directory.
@@ -73,12 +89,16 @@ pub fn build_optimised(root: &Path) -> Result<PathBuf, Error> {
 
 /// Builds `lineate` with the optimisations and the compiled dependencies of `--release`, and returns its path. Our crates are compiled in
 /// small units, of which an edit repeats only a few.
-pub(crate) fn build_incremental_release(root: &Path) -> Result<PathBuf, Error> {
-    // Only the finished program goes here, so that it never takes the place of the release build.
-    let directory = target(root).join("optimised");
+fn build_incremental_release(root: &Path, parts: Parts) -> Result<PathBuf, Error> {
+    // Only the finished program goes here, so that it never takes the place of the release build, or of the other optimised one.
+    let (name, features): (_, &[&str]) = match parts {
+        Parts::All => ("optimised", &[]),
+        Parts::WithoutSql => ("optimised-without-sql", &["--no-default-features"]),
+    };
+    let directory = target(root).join(name);
     let mut cargo = process::cargo(root);
     cargo.args(["build", "--locked", "--release", "--package", "lineate", "--target-dir"]).arg(&directory);
-    cargo.args([
+    cargo.args(features).args([
         "--config",
         "profile.release.incremental=true",
         "--config",
@@ -89,6 +109,15 @@ pub(crate) fn build_incremental_release(root: &Path) -> Result<PathBuf, Error> {
         .env("BUILD_KIND", "optimised")
         .env_remove("CARGO_INCREMENTAL");
     process::show(&mut cargo).map(|_| directory.join("release/lineate"))
+}
+
+/// Builds an optimised `lineate` that is soon rebuilt after an edit, and prints its path. Internal.
+///
+/// # Errors
+/// It does not build.
+#[doc(hidden)]
+pub fn build_for_profiling(root: &Path, parts: Parts) -> Result<(), Error> {
+    build_incremental_release(root, parts).map(|program| println!("the program is {}", program.display()))
 }
 
 /// The program that [`PROGRAM`] names, unless that is the one of [`build`]. The README exports its path, and tests must not run it stale.
@@ -107,8 +136,8 @@ pub(crate) fn for_tests(root: &Path, tier: Tier) -> Result<PathBuf, Error> {
             println!("{PROGRAM} names {}, which is tested as it is", named.display());
             Ok(named)
         }
-        None if tier == Tier::Long => build_incremental_release(root),
-        None => Ok(build(root)?.join("lineate")),
+        None if tier == Tier::Long => build_incremental_release(root, Parts::All),
+        None => build_lineate(root),
     }
 }
 

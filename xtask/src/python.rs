@@ -126,9 +126,20 @@ pub(crate) fn test_program(
     // One more than there are cores, because tests also wait for servers and for their turn to start a cluster.
     let workers = thread::available_parallelism().map_or(1, |cores| (cores.get() + 1).min(MOST_WORKERS));
     let beside = ["--dist", "loadfile", "--no-loadscope-reorder", "--numprocesses", &workers.to_string()];
-    process::show(
-        pytest.args(["-m", "pytest", "python", "-rs", "--durations=20"]).args(beside).args(arguments),
-    )
+    pytest.args(["-m", "pytest", "-rs", "--durations=20"]);
+    // Each worker imports all files that are selected, which takes longer than most tests. One file needs no workers.
+    match arguments.iter().filter(|argument| names_a_test_file(argument)).count() {
+        0 => pytest.arg("python").args(beside),
+        1 => &mut pytest,
+        _ => pytest.args(beside),
+    };
+    process::show(pytest.args(arguments))
+}
+
+/// Whether an argument of pytest selects a file by its path from the root, or a test in that file.
+fn names_a_test_file(argument: &str) -> bool {
+    let path = argument.split("::").next().unwrap_or(argument);
+    path.trim_start_matches("./").starts_with("python/") && path.ends_with(".py")
 }
 
 /// Builds the program, generates the reference of the manual, and writes the real output into its examples.
@@ -139,7 +150,7 @@ pub fn update_docs(root: &Path) -> Result<(), Error> {
     prepare(root)?;
     let schemas = ["--lib", "--bins", "the_schema_of_"];
     process::show(programs::cargo(root, "test").env("UPDATE_EXPECT", "1").args(schemas))?;
-    let program = programs::build(root)?.join("lineate");
+    let program = programs::build_lineate(root)?;
     for script in ["python/docs/reference.py", "python/tests/manual.py"] {
         process::show(
             interpreter(root).env(programs::PROGRAM, &program).env("PYTHONPATH", "python").arg(script),
@@ -182,6 +193,17 @@ fn read(root: &Path, path: &str) -> Result<String, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_path_of_a_file_narrows_what_is_imported() {
+        let arguments = [
+            "python/tests/test_a.py",
+            "./python/tests/test_a.py::test_b",
+            "test_a.py",
+            "--ignore=python/a.py",
+        ];
+        assert_eq!(arguments.map(names_a_test_file), [true, true, false, false]);
+    }
 
     #[test]
     fn pip_is_kept_if_it_has_an_index_or_a_proxy() {
