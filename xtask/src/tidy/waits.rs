@@ -20,6 +20,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("crates/node/tests/it/store.rs", "the clock must pass a point in time; longer does no harm"),
     ("crates/query/tests/it/random.rs", "a long run lasts as long as it is told to"),
     ("crates/server/tests/it/drain.rs", "requests go on for at least some time"),
+    ("crates/sources/tests/it/script.rs", "a reader pauses between its looks at a source"),
     ("crates/training/tests/it/cut_off.rs", "work is cancelled at a random moment"),
     ("jepsen/tests/it/kv_power.rs", "the power is cut at a random moment"),
 ];
