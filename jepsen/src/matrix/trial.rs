@@ -33,8 +33,6 @@ const TINY_CACHE: &str = "2KiB";
 /// How long nodes may take to elect a leader, to write again, or to have the same state. This allows for a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
-/// How long reading and checking everything may take.
-const CHECK_DEADLINE: Duration = Duration::from_secs(300);
 /// Training sets that every node verifies in the end.
 const VERIFIED: usize = 3;
 
@@ -126,10 +124,7 @@ impl Trial {
         }
         let datasets = clients.finish().await?;
         self.summary.trainings = datasets.len();
-        let checked = tokio::time::timeout(CHECK_DEADLINE, self.check(operations, &datasets)).await;
-        let hangs =
-            |_| Err(Error::violation(format!("the final checks are not done after {CHECK_DEADLINE:?}")));
-        checked.unwrap_or_else(hangs)?;
+        self.check(operations, &datasets).await?;
         self.summary.failures = failures::explain(&operations.lock(), &faults);
         if self.plan.checks_failures {
             failures::check(&self.summary.failures).map_err(Error::Violation)?;
@@ -182,7 +177,12 @@ impl Trial {
     async fn check(&self, operations: &Shared, datasets: &[String]) -> Result<()> {
         let client = nodes::client(&self.cluster).await?;
         let stored = registers::stored(&client).await?;
+
+        // Each request has a deadline. The analysis has none, because its speed says nothing about the store.
+        let since = Instant::now();
         verdict::check(&operations.lock(), &stored).map_err(Error::Violation)?;
+        say(&format!("one order explains all answers; finding that took {:.1?}", since.elapsed()));
+
         for node in self.cluster.numbers() {
             let asked = ask("connecting", Client::connect(self.cluster.address(node))).await?;
             for dataset in datasets.iter().rev().take(VERIFIED) {
