@@ -14,12 +14,24 @@ from types import CellType, CodeType, FunctionType, ModuleType, SimpleNamespace
 from typing import Any, NoReturn
 
 from ..errors import UnsupportedError
+from .rounding import Estimate, combined
 
 _SQL_TYPES = {"int32": "INT", "int64": "BIGINT", "float32": "FLOAT", "float64": "DOUBLE"}
 _MOST_WORDS = 256
 """What the server takes in one expression."""
 _BRANCHES = ("_IF_", "IS_OP", "CONTAINS_OP", "COMPARE_OP", "PUSH_EXC_INFO", "SETUP_FINALLY")
 """Parts of the names of instructions. A recording would have only the branch that was taken."""
+
+
+class _NotTranslatedError(Exception):
+    """Says what a function does, in the terms of its author."""
+
+
+def _refused(operation: str) -> Callable[..., NoReturn]:
+    def refuse(*_: Any) -> NoReturn:
+        raise _NotTranslatedError(f"it uses `{operation}`")
+
+    return refuse
 
 
 def _operator(symbol: str, *, is_reflected: bool = False) -> Callable[[Expression, Any], Expression]:
@@ -30,8 +42,13 @@ def _operator(symbol: str, *, is_reflected: bool = False) -> Callable[[Expressio
         result = "int64" if is_whole else "float64"
         sql = f"({left.astype(result).sql} {symbol} {right.astype(result).sql})"
         if len(sql.split()) + 2 * sql.count("(") > _MOST_WORDS:
-            raise TypeError("the expression is too long")
-        return Expression(sql, result, left.inputs | right.inputs)
+            raise _NotTranslatedError("the expression is too long")
+
+        def estimate(values: Mapping[str, float]) -> Estimate:
+            found = combined(left.estimate(values), symbol, right.estimate(values))
+            return Estimate(found.value) if is_whole else found
+
+        return Expression(sql, result, estimate, left.inputs | right.inputs)
 
     return apply
 
@@ -42,6 +59,8 @@ class Expression:
 
     sql: str
     type: str
+    estimate: Callable[[Mapping[str, float]], Estimate]
+    """Computes it from the values of its columns, with the error of 32 bits."""
     inputs: frozenset[tuple[int, str]] = frozenset()
     """The rows and columns that it reads."""
 
@@ -49,12 +68,15 @@ class Expression:
     __sub__, __rsub__ = _operator("-"), _operator("-", is_reflected=True)
     __mul__, __rmul__ = _operator("*"), _operator("*", is_reflected=True)
     __truediv__, __rtruediv__ = _operator("/"), _operator("/", is_reflected=True)
+    __pow__ = __rpow__ = _refused("**")
+    __floordiv__ = __rfloordiv__ = _refused("//")
+    __mod__ = __rmod__ = _refused("%")
 
     def __neg__(self) -> Expression:
         return self * -1
 
     def __bool__(self) -> NoReturn:
-        raise TypeError("it has a condition")
+        raise _NotTranslatedError("it has a condition")
 
     def astype(self, wanted: Any) -> Expression:
         """Casts a number."""
@@ -63,8 +85,14 @@ class Expression:
         if result == self.type:
             return self
         if result not in _SQL_TYPES or self.type not in _SQL_TYPES:
-            raise TypeError(f"it needs a value that is {self.type} as {result}")
-        return Expression(f"CAST({self.sql} AS {_SQL_TYPES[result]})", result, self.inputs)
+            raise _NotTranslatedError(f"it needs a value that is {self.type} as {result}")
+
+        def estimate(values: Mapping[str, float]) -> Estimate:
+            found = self.estimate(values)
+            # Another whole number is a real difference, whatever has caused it.
+            return Estimate(math.modf(found.value)[1]) if result.startswith("int") else found.rounded()
+
+        return Expression(f"CAST({self.sql} AS {_SQL_TYPES[result]})", result, estimate, self.inputs)
 
 
 class _Frame:
@@ -102,29 +130,48 @@ def expressions_of(
     """
     if getattr(view, "write_to_online_store", False) or getattr(view, "aggregations", None):
         raise UnsupportedError("Feast stores or aggregates its results")
-    first, second = (
-        {one: Expression(f'"{sql}"', kind, frozenset({(row, sql)})) for one, (sql, kind) in columns.items()}
-        for row in range(2)
-    )
+    first, second = ({one: _column(sql, kind, row) for one, (sql, kind) in columns.items()} for row in range(2))
     try:
         function = _isolated(view.feature_transformation.udf)
         if view.mode == "pandas":
             results = function(_Frame(first))
         elif view.mode != "python":
-            raise TypeError(f"it has the mode {view.mode}")
+            raise _NotTranslatedError(f"it has the mode {view.mode}")
         elif view.singleton:
             results = function(first)
         else:
             lists = function({one: [first[one], second[one]] for one in columns})
-            results = {one: _of_each_row(*map(_operand, lists[one])) for one in outputs}
-        return {one: _operand(results[one]).astype(data_type) for one, data_type in outputs.items()}
+            results = {one: _of_each_row(*map(_operand, _result(lists, one))) for one in outputs}
+        return {one: _operand(_result(results, one)).astype(data_type) for one, data_type in outputs.items()}
     except Exception as error:  # The function is the user's.
-        raise UnsupportedError(f"it does more than arithmetic and casts ({type(error).__name__}: {error})") from error
+        raise UnsupportedError(f"it does more than arithmetic and casts{_reason(error)}") from error
+
+
+def _reason(error: Exception) -> str:
+    """What stopped the recording, in parentheses. Python's own messages would name the stand-ins."""
+    if isinstance(error, _NotTranslatedError):
+        return f" ({error})"
+    if isinstance(error, AttributeError | NameError) and error.name:
+        return f" (it uses `{error.name}`)"
+    if isinstance(error, KeyError) and isinstance(error.args[0], str):
+        return f" (it uses `{error.args[0]}`)"
+    return ""
+
+
+def _column(name: str, data_type: str, row: int) -> Expression:
+    return Expression(f'"{name}"', data_type, lambda values: Estimate(values[name]), frozenset({(row, name)}))
+
+
+def _result(results: Any, feature: str) -> Any:
+    try:
+        return results[feature]
+    except KeyError:
+        raise _NotTranslatedError(f"it does not return `{feature}`") from None
 
 
 def _of_each_row(first: Expression, second: Expression) -> Expression:
     if first.sql != second.sql or any(row for row, _ in first.inputs) or not all(row for row, _ in second.inputs):
-        raise TypeError("a result depends on other rows")
+        raise _NotTranslatedError("a result depends on other rows")
     return first
 
 
@@ -148,7 +195,7 @@ def _stand_in(value: Any) -> Any:
 
 def _check_straight(code: CodeType) -> None:
     if any(part in one.opname for one in dis.get_instructions(code) for part in _BRANCHES):
-        raise TypeError("it has a condition")
+        raise _NotTranslatedError("it has a condition")
     for inner in code.co_consts:
         if isinstance(inner, CodeType):
             _check_straight(inner)
@@ -158,10 +205,10 @@ def _operand(value: Any) -> Expression:
     if isinstance(value, Expression):
         return value
     if type(value) is int and abs(value) < 2**63:
-        return Expression(repr(value), "int64")
+        return Expression(repr(value), "int64", lambda _: Estimate(value))
     if type(value) is float and math.isfinite(value):
-        return Expression(repr(value), "float64")
-    raise TypeError(f"it has a value of type {type(value).__name__}")
+        return Expression(repr(value), "float64", lambda _: Estimate(value))
+    raise _NotTranslatedError("it has a value that is neither a column nor a finite number")
 
 
 def _float(value: Any) -> Expression:

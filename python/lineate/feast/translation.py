@@ -10,7 +10,7 @@ from typing import Any
 from .._names import name, names
 from ..definitions import Entity, Feature, Service, View
 from ..errors import UnsupportedError
-from .expressions import expressions_of
+from .expressions import Expression, expressions_of
 
 SOURCE = "feast_source"
 """The tag of a view with the name of its source in Feast."""
@@ -138,6 +138,10 @@ class Output:
     """The columns of a request to Feast that have the keys of this view."""
     inputs: tuple[str, ...] = ()
     """The references of the stored features from which it is computed."""
+    expression: Expression | None = None
+    """What computes an on-demand feature."""
+    input_names: tuple[tuple[str, str], ...] = ()
+    """Each column of this expression, with its reference in Feast or its name in a request to Feast."""
 
 
 @dataclass
@@ -249,11 +253,18 @@ def _compute(found: Selection, part: Any, view: Any, tables: Mapping[str, Table]
             found.sent[one.name] = (column, request[column])
         columns[one.name] = found.sent[one.name]
     declared = {one.name: declared_type(one) for one in part.features or view.features}
+    in_feast = references | {column: one for one, (column, _) in found.sent.items()}
     for feature, expression in expressions_of(view, columns, declared).items():
         column = name(feature, [*expressions, *(column for column, _ in found.sent.values())])
         expressions[column] = expression.sql
         inputs = tuple(sorted(references[one] for _, one in expression.inputs if one in references))
-        found.outputs[column] = Output(f"{part.name_alias or part.name}:{feature}", declared[feature], inputs=inputs)
+        found.outputs[column] = Output(
+            f"{part.name_alias or part.name}:{feature}",
+            declared[feature],
+            inputs=inputs,
+            expression=expression,
+            input_names=tuple((one, in_feast[one]) for _, one in expression.inputs),
+        )
     found.service = replace(found.service, request=request, on_demand=expressions)
 
 

@@ -12,11 +12,14 @@ from typing import Any
 
 import feast
 import lineate
+import numpy as np
 import pandas as pd
 import psycopg
 import pytest
+from feast.infra.offline_stores.dask import DaskOfflineStore
 from feast.repo_operations import init_repo, parse_repo
 from feast.types import Array, Float32, Float64, Int64, String, UnixTimestamp
+from feast.utils import _get_fields_with_aliases
 from lineate.feast import sources, views
 from lineate.feast.__main__ import main
 from lineate.feast._move import answers, origin
@@ -186,6 +189,83 @@ def test_differences_are_named_and_accepted_by_name(store: lineate.Store) -> Non
     assert report["unaccepted"] == ["different:Scores", "different:twice", "left-out:model"]
 
 
+def test_arithmetic_with_32_bits_is_rounded_and_anything_more_is_different(
+    store: lineate.Store, monkeypatch: pytest.MonkeyPatch, capsys: Any
+) -> None:
+    fs, rows = repository(), history().assign(Score=np.linspace(0.11, 0.37, 60, dtype="float32"))
+    rows.loc[::2, "Score"] = np.float32(0.23)
+    view = scores(rows, online=False)
+
+    def computed(rows: pd.DataFrame) -> pd.DataFrame:
+        # At the mean, no digit of `scaled` is the same in both systems.
+        scaled = (rows["Score"] - 0.23) / 0.07
+        return pd.DataFrame({"percent": (rows["Score"] * 100).astype("float64"), "scaled": scaled.astype("float64")})
+
+    schema = [feast.Field(name=name, dtype=Float64) for name in ("percent", "scaled")]
+    on_demand = feast.OnDemandFeatureView(name="shares", sources=[view], schema=schema, udf=computed, udf_string="-")
+    fs.apply([USER, view, on_demand])
+    report = run("move")
+    assert report["unaccepted"] == ["rounded:shares"]
+    largest = report["results"][1]["checks"]["historical"]["largest_differences"]
+    assert largest.keys() == {"rounded: shares:percent", "rounded: shares:scaled"}
+    assert all(1e-9 < one < 2e-6 for one in largest.values())
+    assert "rounded: shares:percent (the largest difference of numbers is " in capsys.readouterr().out
+
+    wrong = Path("moved/features.yaml").read_text().replace("CAST(100 AS DOUBLE))", "100.0) + 0.001")
+    store.apply(wrong, yes=True, quiet=True)
+    report = run("compare", "--accept", "rounded")
+    assert report["unaccepted"] == ["different:shares"]
+    largest = report["results"][1]["checks"]["historical"]["largest_differences"]
+    assert largest["different: shares:percent"] == pytest.approx(0.001, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    "function",
+    [lambda x, y: x * 0.1 - y, lambda x, y: (x - 0.3) / (y + 1e-3), lambda x, y: 7 / x * y * y + 1e6 - 1e6],
+)
+def test_the_bound_of_rounding_holds_for_numpy(function: Any) -> None:
+    transformation = SimpleNamespace(udf=lambda rows: rows)
+    view = SimpleNamespace(mode="pandas", feature_transformation=transformation)
+    columns = expressions_of(view, {name: (name, "float32") for name in "xy"}, dict.fromkeys("xy", "float32"))
+    expression = function(columns["x"], columns["y"])
+    for x, y in np.random.default_rng(1).normal(0.3, 0.2, (2000, 2)).astype("float32"):
+        estimate = expression.estimate({"x": float(x), "y": float(y)})
+        assert estimate.value == function(float(x), float(y))
+        assert abs(float(function(x, y)) - estimate.value) <= estimate.error
+
+
+@pytest.mark.parametrize("is_read_in_ranges", [False, True])
+@pytest.mark.parametrize(
+    "mapping", [{"raw": "Score", "who": "Id", "at": "ts"}, {"Score": "Id", "Id": "Score"}, {"raw.score": "Score"}]
+)
+def test_an_offline_store_may_return_mapped_names(
+    store: lineate.Store, monkeypatch: pytest.MonkeyPatch, mapping: dict[str, str], is_read_in_ranges: bool
+) -> None:
+    """Feast's store for Spark names its columns with `_get_fields_with_aliases`. Here the file store does, too."""
+    pull, open_origin = DaskOfflineStore.pull_all_from_table_or_query, origin.Origin.__init__
+
+    def pull_like_spark(**arguments: Any) -> Any:
+        rows = pull(**arguments).to_arrow()
+        _, names = _get_fields_with_aliases(rows.column_names, arguments["data_source"].field_mapping)
+        return SimpleNamespace(to_arrow=lambda: rows.rename_columns(names))
+
+    def open_as_warehouse(self: origin.Origin) -> None:
+        open_origin(self)
+        self.joins_in_memory = not is_read_in_ranges
+
+    fs, in_source = repository(), {name: column for column, name in mapping.items()}
+    schema = [feast.Field(name="Id", dtype=Int64), feast.Field(name="Score", dtype=Float64)]
+    view = scores(history().rename(columns=in_source), schema=schema, online=False)
+    view.batch_source.field_mapping, view.batch_source.timestamp_field = mapping, in_source.get("ts", "ts")
+    fs.apply([USER, view])
+    monkeypatch.setattr(DaskOfflineStore, "pull_all_from_table_or_query", staticmethod(pull_like_spark))
+    monkeypatch.setattr(origin.Origin, "__init__", open_as_warehouse)
+    monkeypatch.setattr(origin, "RANGE_VALUES", 200)
+    assert run("move")["results"][0]["checks"]["rows"]["counts"] == {"equal": 60}
+    stored = store.history("scores").to_pandas()
+    assert sorted(zip(stored["score"], stored["id"], strict=True)) == [(n / 2, n % 7) for n in range(60)]
+
+
 def test_mapped_keys_python_functions_and_views_without_an_entity(store: lineate.Store) -> None:
     fs, rows = repository(), history().assign(rate=1.5, seen=NOW, nothing=float("nan"), tags=[["a", "b"]] * 60)
     schema = [feast.Field(name="seen", dtype=UnixTimestamp), feast.Field(name="tags", dtype=Array(String))]
@@ -311,3 +391,25 @@ def test_only_arithmetic_within_a_row_is_translated(mode: str, function: Any, sq
     except lineate.UnsupportedError:
         found = None
     assert found == sql
+
+
+@pytest.mark.parametrize(
+    ("function", "reason"),
+    [
+        (lambda rows: rows.assign(y=np.log1p(rows.x)), " (it uses `log1p`)"),
+        (lambda rows: rows.assign(y=rows.x.fillna(0)), " (it uses `fillna`)"),
+        (lambda rows: rows.fillna(0), " (it uses `fillna`)"),
+        (lambda rows: rows.assign(y=rows.x**2), " (it uses `**`)"),
+        (lambda rows: rows.assign(y=7 % rows.x), " (it uses `%`)"),
+        (lambda rows: rows.assign(y=abs(rows.x)), " (it uses `abs`)"),
+        (lambda rows: rows.assign(y=rows.x > 1), " (it has a condition)"),
+        (lambda rows: rows.assign(y=rows), " (it has a value that is neither a column nor a finite number)"),
+        (lambda rows: rows.assign(z=rows.x), " (it does not return `y`)"),
+        (lambda rows: rows.assign(y=rows.x[0]), ""),
+    ],
+)
+def test_the_reason_for_leaving_out_a_function_names_only_what_its_author_wrote(function: Any, reason: str) -> None:
+    view = SimpleNamespace(mode="pandas", feature_transformation=SimpleNamespace(udf=function))
+    with pytest.raises(lineate.UnsupportedError) as refusal:
+        expressions_of(view, {"x": ("x", "int64")}, {"y": "float64"})
+    assert str(refusal.value) == f"it does more than arithmetic and casts{reason}"

@@ -5,6 +5,7 @@ Lineate answers with lookups at the time of each label. They follow the rules of
 
 from __future__ import annotations
 
+import math
 import sys
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -24,7 +25,7 @@ from .labels import TIME, Label, LabelFile, sampled
 from .origin import Origin
 from .report import KINDS, Subject
 from .rows import SAMPLED_EVENTS, RowCheck
-from .values import UTC, as_float32, canonical, is_null, values_of
+from .values import UTC, as_float32, canonical, distance, is_null, values_of
 
 _NUMBER = "lineate_label"
 _MOST_PAIRS = 2_000_000
@@ -43,6 +44,18 @@ class Answer(NamedTuple):
 
 Answers = list[dict[str, Answer]]
 """For each label, by the columns of the service."""
+
+
+class Result(NamedTuple):
+    """What the comparison of one value has found."""
+
+    kind: str
+    difference: float
+    """How far the numbers of both systems are apart, or 0."""
+
+
+Results = dict[int, dict[str, Result]]
+"""By the number of a label, and the columns of the service."""
 
 
 @dataclass
@@ -77,9 +90,9 @@ class AnswerCheck:
             ours = self._of_lineate(selection, labels)
             results = self._results(selection, labels, ours)
             subject.facts["labels_that_feast_refuses"] += len(labels) - len(results)
-            for column, kind in (one for row in results.values() for one in row.items()):
+            for column, (kind, difference) in (one for row in results.values() for one in row.items()):
                 output = selection.outputs[column]
-                tally.add(kind, output.reference)
+                tally.add(kind, output.reference, difference=difference)
                 if kind != "null":
                     with_values.add(output.view or output.reference)
             if check == "historical" and subject.kind == "view":
@@ -107,8 +120,8 @@ class AnswerCheck:
         if self.labels and self.labels.fits(selection):
             yield from self.labels.batches(selection, self.seed, size)
 
-    def _results(self, selection: Selection, labels: list[Label], ours: Answers) -> dict[int, dict[str, str]]:
-        """The kind of each value, by the number of its label and its column."""
+    def _results(self, selection: Selection, labels: list[Label], ours: Answers) -> Results:
+        """Asks Feast, and compares each value."""
         numbers = list(range(len(labels)))
         try:
             theirs = self._of_feast(selection, labels)
@@ -124,7 +137,11 @@ class AnswerCheck:
             answered = _without_dropped(selection, labels, answered)
         found = {
             row: {
-                one: self._kind(selection, one, labels[row], answer[one], ours[row][one]) for one in selection.outputs
+                one: Result(
+                    self._kind(selection, one, labels[row], answer[one], ours[row][one]),
+                    distance(answer[one].value, ours[row][one].value),
+                )
+                for one in selection.outputs
             }
             for row, answer in answered.items()
         }
@@ -153,23 +170,33 @@ class AnswerCheck:
                 return "expired"
         return "tie" if is_tie else kind
 
-    def _explain_by_inputs(self, selection: Selection, labels: list[Label], found: dict[int, dict[str, str]]) -> None:
-        """Gives an on-demand feature that differs the worst result of its inputs, unless these are equal."""
+    def _explain_by_inputs(self, selection: Selection, labels: list[Label], found: Results) -> None:
+        """Gives an on-demand feature that differs the worst result of its inputs, or `rounded` if that suffices."""
         differing = [
-            (row, one) for row in found for one in selection.service.on_demand if found[row][one] == "different"
+            (row, one) for row in found for one in selection.service.on_demand if found[row][one].kind == "different"
         ]
-        inputs: dict[tuple[int, str], str] = {}
+
+        # The stored features that they read: their results, and their values in Lineate.
+        kinds: dict[tuple[int, str], str] = {}
+        values = {row: dict(labels[row].values) for row, _ in differing}
         for view in {one.partition(":")[0] for _, column in differing for one in selection.outputs[column].inputs}:
             own = self.conversion.of_views[view]
             asked = _distinct(own, labels)
-            results = self._results(own, asked, self._of_lineate(own, asked))
-            kinds = {_identity(own, label): results[row] for row, label in enumerate(asked)}
-            for row, _ in differing:
-                for column, kind in kinds[_identity(own, labels[row])].items():
-                    inputs[row, own.outputs[column].reference] = kind
+            ours = self._of_lineate(own, asked)
+            results = self._results(own, asked, ours)
+            numbers = {_identity(own, label): number for number, label in enumerate(asked)}
+            for row in values:
+                number = numbers[_identity(own, labels[row])]
+                for column, output in own.outputs.items():
+                    kinds[row, output.reference] = results[number][column].kind
+                    values[row][output.reference] = ours[number][column].value
+
         for row, column in differing:
-            causes = {inputs[row, one] for one in selection.outputs[column].inputs}
-            found[row][column] = next((kind for kind in KINDS if kind in causes), "different")
+            output, difference = selection.outputs[column], found[row][column].difference
+            causes = {kinds[row, one] for one in output.inputs}
+            if 0 < difference <= _most_rounding(output, values[row]):
+                causes.add("rounded")
+            found[row][column] = Result(next((kind for kind in KINDS if kind in causes), "different"), difference)
 
     def _of_lineate(self, selection: Selection, labels: list[Label], mode: str = "event") -> Answers:
         by_time = defaultdict(list)
@@ -239,6 +266,15 @@ def _by_value(output: Output, theirs: Any, ours: Any) -> str:
         return "equal"
     is_rounded = "float32" in output.declared and repr(as_float32(theirs)) == repr(as_float32(ours))
     return "rounded" if is_rounded else "different"
+
+
+def _most_rounding(output: Output, values: Mapping[str, Any]) -> float:
+    """How much computing with 32 bits can change an on-demand feature with these inputs. It is 0 without a bound."""
+    inputs = {column: values[name] for column, name in output.input_names}
+    if output.expression is None or None in inputs.values():
+        return 0.0
+    error = output.expression.estimate({column: float(value) for column, value in inputs.items()}).error
+    return error if math.isfinite(error) else 0.0
 
 
 def _identity(selection: Selection, label: Label) -> tuple[Any, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -77,7 +78,7 @@ class Origin:
     def schema(self, view: Any) -> pa.Schema | None:
         """The columns of a view's source, if it can be read."""
         try:
-            return file_schema(view.batch_source) or self._pull(view, _EPOCH, _EPOCH).to_arrow().schema
+            return file_schema(view.batch_source) or self._rows(view, _EPOCH, _EPOCH).schema
         except Exception:  # Reading its rows reports the error.
             return None
 
@@ -87,7 +88,7 @@ class Origin:
         width = sum(_LIST_VALUES if "list" in declared_type(one) else 1 for one in view.features)
         size = max(RANGE_VALUES // (width + len(view.entity_columns) + 8), 1)
         # The file store reads the whole source for any range, so it is asked once.
-        whole = self._pull(view, since, None).to_arrow() if self.joins_in_memory else None
+        whole = self._rows(view, since, None) if self.joins_in_memory else None
         bounds = self._bounds(view, since, size) if whole is None else _every(whole[time], size)
         starts = [since, *sorted({bound for bound in bounds if since is None or bound > since})]
         for number, (start, end) in enumerate(zip(starts, [*starts[1:], None], strict=True), 1):
@@ -102,12 +103,12 @@ class Origin:
     def _covering(self, view: Any, start: datetime | None, end: datetime | None, since: datetime | None) -> pa.Table:
         """At least the rows of a range. A warehouse can shift it, by reading times without a zone as local ones."""
         if since is None or start != since:
-            rows = self._pull(view, start, end).to_arrow()
+            rows = self._rows(view, start, end)
             times = times_of(rows[_in_source(view, view.batch_source.timestamp_field)])
             # Each bound but `since` is the time of a row, so a shifted range lacks one of them.
             if all(pc.any(pc.equal(times, pa.scalar(bound, UTC))).as_py() for bound in (start, end) if bound):
                 return rows
-        return self._pull(view, start and max(start, _EARLIEST) - _MARGIN, end and end + _MARGIN).to_arrow()
+        return self._rows(view, start and max(start, _EARLIEST) - _MARGIN, end and end + _MARGIN)
 
     def _bounds(self, view: Any, since: datetime | None, size: int) -> list[datetime]:
         """Event times with about `size` rows between them. They decide only the memory, not which rows are read."""
@@ -123,10 +124,16 @@ class Origin:
                 return list(times_of(self._job(marks, [], [], time).to_arrow()[time]).drop_null().to_pylist())
             except Exception as error:  # Not every store has this SQL.
                 print(f"{view.name}: reading all event times to plan ranges ({type(error).__name__})", file=sys.stderr)
-        return _every(narrow.to_arrow()[time], size)
+        return _every(_with_source_names(narrow.to_arrow(), source)[time], size)
+
+    def _rows(self, view: Any, start: datetime | None, end: datetime | None) -> pa.Table:
+        return _with_source_names(self._pull(view, start, end).to_arrow(), view.batch_source)
 
     def _pull(self, view: Any, start: datetime | None, end: datetime | None, *, is_narrow: bool = False) -> Any:
-        source = view.batch_source
+        # Some offline stores, such as Spark's, apply the mapping to their result. Without a mapping, all agree.
+        # Only a nested field keeps it, because Spark selects none without another name.
+        source = copy.copy(view.batch_source)
+        source.field_mapping = {column: name for column, name in source.field_mapping.items() if "." in column}
         time, created = _in_source(view, source.timestamp_field), _in_source(view, source.created_timestamp_column)
         keys = [_in_source(view, one.name) for one in view.entity_columns if one.name != NO_ENTITY]
         features = [_in_source(view, one.name) for one in view.features]
@@ -162,6 +169,13 @@ class Origin:
 
 def _in_source(view: Any, name: str) -> str:
     return next((column for column, one in view.batch_source.field_mapping.items() if one == name), name)
+
+
+def _with_source_names(rows: pa.Table, source: Any) -> pa.Table:
+    """Undoes the `field_mapping` for nested fields, if an offline store has applied it."""
+    nested = {name: column for column, name in source.field_mapping.items() if "." in column}
+    renamed = {name: column for name, column in nested.items() if column not in rows.column_names}
+    return rows.rename_columns([renamed.get(name, name) for name in rows.column_names])
 
 
 def _every(column: pa.ChunkedArray, size: int) -> list[datetime]:

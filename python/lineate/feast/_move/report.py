@@ -1,4 +1,7 @@
-"""The results of a comparison. They have counts, names and times, but no keys or values, except in error messages."""
+"""The results of a comparison. They have counts, names, times and the largest differences.
+
+Only error messages can have keys or values.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ KINDS = {
     "not-materialized": "Lineate serves a row that Feast's online store does not have yet",
     "expired": "Feast serves a row that is older than the TTL, and Lineate serves null",
     "tie": "rows have the same key and times, but other values",
-    "rounded": "equal as the declared float32",
+    "rounded": "the numbers differ only as 32 bits and 64 do",
 }
 """All results but `equal` and `null`, the worst first."""
 _ONLY_BY_NAME = ("failed", "different")
@@ -33,12 +36,17 @@ class Tally:
 
     counts: Counter[str] = field(default_factory=Counter)
     details: Counter[str] = field(default_factory=Counter)
+    largest_differences: dict[str, float] = field(default_factory=dict)
+    """For those details that are about `different` or `rounded` numbers."""
 
-    def add(self, kind: str, detail: str = "", count: int = 1) -> None:
+    def add(self, kind: str, detail: str = "", count: int = 1, difference: float = 0.0) -> None:
         """Counts a result. The detail is a column or a reason."""
         self.counts[kind] += count
         if kind in KINDS:
-            self.details[f"{kind}: {detail or KINDS[kind]}"] += count
+            named = f"{kind}: {detail or KINDS[kind]}"
+            self.details[named] += count
+            if kind in ("different", "rounded") and difference > self.largest_differences.get(named, 0.0):
+                self.largest_differences[named] = difference
 
     @contextlib.contextmanager
     def attempt(self) -> Iterator[None]:
@@ -125,8 +133,10 @@ class Report:
         for one in self.subjects:
             for check, tally in one.checks.items():
                 for detail in tally.details:
-                    if detail.startswith(("failed", "different", "left-out", "not-compared")):
-                        yield f"{one.kind} {one.name}, {check}: {detail}"
+                    if detail.startswith(("failed", "different", "left-out", "not-compared", "rounded")):
+                        largest = tally.largest_differences.get(detail)
+                        size = f" (the largest difference of numbers is {largest:.3g})" if largest else ""
+                        yield f"{one.kind} {one.name}, {check}: {detail}{size}"
         for kind, meaning in KINDS.items():
             if names := [one.partition(":")[2] for one in self.unaccepted() if one.startswith(f"{kind}:")]:
                 yield f"{kind}: {meaning}; to allow it, add `--accept {kind}:{names[0] if len(names) == 1 else 'NAME'}`"

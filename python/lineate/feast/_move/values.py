@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from ctypes import c_float
 from datetime import date, datetime, time, timezone
 from decimal import Decimal
@@ -59,6 +60,15 @@ def canonical(value: Any, data_type: str = "") -> Any:
 def is_null(value: Any) -> bool:
     """Whether an answer has no value. Those of Feast pass through pandas, which does not tell null from NaN."""
     return value is None or (isinstance(value, float) and value != value)
+
+
+def distance(theirs: Any, ours: Any) -> float:
+    """How far two numbers are apart, or the elements of two lists at most. It is 0 if no finite number says that."""
+    if isinstance(theirs, list) and isinstance(ours, list) and len(theirs) == len(ours):
+        return max(map(distance, theirs, ours), default=0.0)
+    if type(theirs) in (int, float) and type(ours) in (int, float) and math.isfinite(theirs - ours):
+        return float(abs(theirs - ours))
+    return 0.0
 
 
 def as_float32(value: Any) -> Any:
