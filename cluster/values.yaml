@@ -18,6 +18,7 @@ resources:                  # of each server, and of the Jobs that back up, rest
 requireZones: true          # a pod waits unless it can be spread evenly over zones; false only prefers that
 nodeSelector: {}
 tolerations: []
+platformAssignsUser: false  # true for OpenShift, which gives pods their user and `fsGroup`; otherwise both are 10001
 
 settings: {}                # see docs/reference/settings.md; a change restarts one node after the other
 envSecret: ""               # a Secret with variables for the servers, such as the credentials of sources

@@ -67,9 +67,11 @@ resources:
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
+  {{- if not .Values.platformAssignsUser }}
   runAsUser: 10001
   runAsGroup: 10001
   fsGroup: 10001
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- with .Values.image.pullSecrets }}

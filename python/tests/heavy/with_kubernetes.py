@@ -85,6 +85,26 @@ def test_the_chart_refuses_unsafe_values(values: str, reason: str) -> None:
     assert run.returncode != 0 and reason in run.stderr, run.stderr
 
 
+@pytest.mark.parametrize("is_assigned", [False, True])
+@pytest.mark.parametrize(
+    ("values", "pods"),
+    [
+        ("backup.target=s3://b/new", 4),
+        ("restore.from=s3://b/old,restore.noLaterErasures=true", 2),
+        ("recover.node=2,recover.acceptLoss=true", 2),
+    ],
+)
+def test_the_platform_can_assign_the_user_of_every_pod(values: str, pods: int, is_assigned: bool) -> None:
+    """OpenShift's default policy refuses a pod that names an id outside of the range of its namespace."""
+    run = chart.template("--set", values, *["--set=platformAssignsUser=true"] * is_assigned)
+    specs = [one["spec"] for one in yaml.safe_load_all(run.stdout) if one and "spec" in one]
+    specs = [spec["jobTemplate"]["spec"] if "jobTemplate" in spec else spec for spec in specs]
+    contexts = [spec["template"]["spec"]["securityContext"] for spec in specs if "template" in spec]
+    ids = {} if is_assigned else dict.fromkeys(["runAsUser", "runAsGroup", "fsGroup"], 10001)
+    rest = {"runAsNonRoot": True, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"}}
+    assert contexts == [ids | rest] * pods, run.stderr
+
+
 @pytest.mark.parametrize("backup", ["", "own"])
 @pytest.mark.parametrize("metrics", ["", "own"])
 def test_the_chart_makes_only_the_tokens_that_it_is_not_given(backup: str, metrics: str) -> None:
