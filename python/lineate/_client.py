@@ -10,6 +10,7 @@ from typing import Any
 from . import _wire
 from ._change import Change, Sessions
 from ._connection import Access, Connection, Retry
+from ._merged_warnings import merged_warnings
 from ._progress import Progress
 from ._upload import Source, Uploaded, holding_uploads, upload_patiently
 from .errors import LineateError, ServerTooOldError, in_python, unexpected
@@ -20,7 +21,11 @@ _FIRST_FILE_OPTIONS = 7
 
 
 class DataWarning(UserWarning):
-    """The call succeeded, but something needs your attention, such as a column that was left out or converted."""
+    """The call succeeded, but something needs your attention, such as a column that was left out or converted.
+
+    Warnings of a call that differ only in names and numbers are merged: the first in full,
+    then `likewise` and the others.
+    """
 
 
 class Client:
@@ -113,14 +118,14 @@ class Client:
 
 
 def warn(notices: Iterable[Any], said: Iterable[str] = ()) -> None:
-    """Shows notices as warnings, at the line of the caller outside of this package."""
+    """Shows notices as one warning for each kind, at the line of the caller outside of this package."""
     texts = dict.fromkeys(said)
     for notice in notices:
         place = f"column `{notice.column}`: " if notice.column else ""
         rows = f" ({notice.rows:,} row{'s' if notice.rows > 1 else ''})" if notice.rows else ""
         texts.setdefault(f"{place}{notice.message}{rows}")
-    for text in texts:
-        warnings.warn(in_python(text), DataWarning, stacklevel=_level_of_caller())
+    for text in merged_warnings(map(in_python, texts)):
+        warnings.warn(text, DataWarning, stacklevel=_level_of_caller())
 
 
 def _level_of_caller() -> int:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from types import UnionType
 
 from .errors import InvalidError, WrongTypeError
 
@@ -29,6 +30,22 @@ def check_several(definition: object, **expected: str) -> None:
             raise _wrong(definition, name, f"give {what} as text, or a list of such texts")
 
 
+def check_instance(definition: object, name: str, kinds: type | UnionType, expected: str) -> None:
+    """Checks that a field has one of some types."""
+    if not isinstance(getattr(definition, name), kinds):
+        raise _wrong(definition, name, f"give {expected}")
+
+
+def check_values(definition: object, name: str, kinds: type | UnionType, expected: str) -> None:
+    """Checks that a field is a dictionary whose values have one of some types."""
+    check_instance(definition, name, Mapping, f"a dictionary that has for each name {expected}")
+    for key, value in getattr(definition, name).items():
+        if not isinstance(value, kinds):
+            raise WrongTypeError(
+                f"`{name}` of `{type(definition).__name__}` has {_shown(value)} for `{key}`; give {expected}"
+            )
+
+
 def check_windows(aggregate: object) -> None:
     """Checks that the windows and offsets of an aggregate are durations."""
     for name in ("over", "offset"):
@@ -50,6 +67,11 @@ def check_not_column(text: object, *, with_view: bool) -> None:
 
 
 def _wrong(definition: object, name: str, advice: str) -> WrongTypeError:
-    value = getattr(definition, name)
-    shown = repr(value) if isinstance(value, _Single | list | tuple) else f"a `{type(value).__name__}`"
-    return WrongTypeError(f"`{name}` of `{type(definition).__name__}` is {shown}; {advice}")
+    return WrongTypeError(f"`{name}` of `{type(definition).__name__}` is {_shown(getattr(definition, name))}; {advice}")
+
+
+def _shown(value: object) -> str:
+    """A plain value as it was written. Of any other, such as a list of views, only its type."""
+    parts = value if isinstance(value, list | tuple) else [value]
+    is_plain = all(isinstance(one, _Single | list | tuple) for one in parts)
+    return repr(value) if is_plain else f"a `{type(value).__name__}`"

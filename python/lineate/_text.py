@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 _HIDDEN = {"Cc", "Cf", "Cs", "Zl", "Zp"}
 """The categories of characters that move the cursor, or change how others are shown."""
+_VALUE_CHARACTERS = 60
 
 
 def line(text: str) -> str:
@@ -25,6 +26,21 @@ def cell(value: object) -> str:
     if isinstance(value, int) and not isinstance(value, bool):
         return f"{value:,}"
     return "" if value is None else line(str(value))
+
+
+def value(found: object) -> str:
+    """A value of the user's data, with all digits of a number, because it may be a key. A long one is cut."""
+    return "null" if found is None else shortened(str(found))
+
+
+def shortened(text: str) -> str:
+    """The start of a text, on one line."""
+    return line(text[:_VALUE_CHARACTERS]) + ("…" if len(text) > _VALUE_CHARACTERS else "")
+
+
+def counted(count: int, noun: str) -> str:
+    """Such as `1 row` or `2 rows`."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def table(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

@@ -37,7 +37,7 @@ class CheckFinding:
     detail: str
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False)
 class CheckResult:
     """The result of a check, a monitor or a gate. It is true if it has passed."""
 
@@ -64,6 +64,15 @@ class CheckResult:
 
     def __bool__(self) -> bool:
         return self.state == PASSED
+
+    def __repr__(self) -> str:
+        return _text.line(f"<CheckResult {self.check}: {': '.join(filter(None, [self.state, _detail(self)]))}>")
+
+    def __str__(self) -> str:
+        return repr(CheckReport([self]))
+
+    def _repr_html_(self) -> str:
+        return _result_html(self, self.check, is_open=True)
 
 
 @dataclass(frozen=True, repr=False)
@@ -95,13 +104,7 @@ class CheckReport:
         return "\n".join([*lines, self._counts()])
 
     def _repr_html_(self) -> str:
-        parts = []
-        for result in self.results:
-            rows = [[_text.cell(value) for value in _row(finding)] for finding in result.findings]
-            table = _html.table([name.capitalize() for name in _COLUMNS], rows) if rows else ""
-            advice = "".join(f"<p>{name}: <code>{escape(value)}</code></p>" for name, value in _advice(result))
-            title = f"<b>{escape(result.state)}</b> {escape(self._name(result))}: {escape(_detail(result))}"
-            parts.append(f"<details{'' if result else ' open'}><summary>{title}</summary>{table}{advice}</details>")
+        parts = [_result_html(result, self._name(result), is_open=not result) for result in self.results]
         return f"<div><p><b>{self._counts()}</b></p>{''.join(parts)}</div>"
 
     def _name(self, result: CheckResult) -> str:
@@ -197,6 +200,14 @@ def _time(message: Any, field: str) -> Time | None:
 def _detail(result: CheckResult) -> str:
     """What there is to say after the state."""
     return result.detail.removeprefix(f"{result.state}: ")
+
+
+def _result_html(result: CheckResult, name: str, *, is_open: bool) -> str:
+    rows = [[_text.cell(value) for value in _row(finding)] for finding in result.findings]
+    table = _html.table([column.capitalize() for column in _COLUMNS], rows) if rows else ""
+    advice = "".join(f"<p>{what}: <code>{escape(value)}</code></p>" for what, value in _advice(result))
+    title = f"<b>{escape(result.state)}</b> {escape(name)}: {escape(_detail(result))}"
+    return f"<details{' open' if is_open else ''}><summary>{title}</summary>{table}{advice}</details>"
 
 
 def _row(finding: CheckFinding) -> list[object]:

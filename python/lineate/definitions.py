@@ -13,7 +13,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from . import _html
-from ._fields import check_not_column, check_several, check_single, check_windows
+from ._fields import check_instance, check_not_column, check_several, check_single, check_values, check_windows
 from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
 from .files import FileOptions, _stated
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 Duration = str | datetime.timedelta
 """`3h`, `1d12h`, or a `timedelta`."""
 _EVENT_TIME = "event_timestamp"
+_ONE_ENTITY = "one `Entity`, its name, or None; an entity can have several keys"
 
 
 @dataclass(frozen=True)
@@ -179,6 +180,7 @@ class View(_Usable):
 
     def __post_init__(self) -> None:
         _check_types(f"features of view `{self.name}`", self.features, or_feature=True)
+        check_instance(self, "entity", Entity | str | None, _ONE_ENTITY)
         if not isinstance(self.rules, list | tuple) or not all(isinstance(one, Rule) for one in self.rules):
             example = '[lineate.Rule("positive", "amount >= 0", "reject")]'
             raise WrongTypeError(f"the rules of view `{self.name}` must be a list of rules, such as {example}")
@@ -412,6 +414,8 @@ class Aggregates(_Usable):
         if not isinstance(found, Mapping) or not all(isinstance(one, Aggregate) for one in found.values()):
             example = '{"spent": lineate.Sum("amount", over=["1h"])}'
             raise WrongTypeError(f"the features of `{self.name}` must be a dictionary of aggregates, such as {example}")
+        check_instance(self, "events", View | str, "one `View` or its name; each needs its own `Aggregates`")
+        check_instance(self, "entity", Entity | str | None, _ONE_ENTITY)
 
     def document(self) -> dict[str, Any]:
         """The view as in a YAML file."""
@@ -450,6 +454,9 @@ class OnDemand:
     hidden: bool = field(default=False, kw_only=True)
     """Whether it is only for later on-demand features, and is not returned."""
 
+    def __post_init__(self) -> None:
+        check_single(self, expression="SQL as text")
+
     def document(self, name: str) -> dict[str, Any]:
         """The feature as in a YAML file."""
         return {"name": name, "expression": self.expression} | _without_empty({"hidden": self.hidden or None})
@@ -479,6 +486,9 @@ class Service:
             raise WrongTypeError(f"the features of service `{self.name}` are a {found}; {expected}")
         for used in self.features:
             check_not_column(used, with_view=True)
+        # The server also takes a number for an expression.
+        expression = 'an expression in SQL as text, such as "amount / 100", or an `OnDemand`'
+        check_values(self, "on_demand", str | int | float | OnDemand, expression)
 
     def document(self) -> dict[str, Any]:
         """The service as in a YAML file."""

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import contextlib
 import json
+import linecache
 import re
+import traceback
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -49,6 +51,20 @@ class LineateError(Exception):
         """Adds what else to do."""
         self.message = f"{self.message}; {advice}"
         self.args = (self.message,)
+
+    def _render_traceback_(self) -> list[str]:
+        """What IPython and Jupyter show instead of all frames: the line that called this package, and the message."""
+        shown = []
+        for frame, number in traceback.walk_tb(self.__traceback__):
+            module = frame.f_globals.get("__name__", "").partition(".")[0]
+            if module == __package__:
+                break
+            if module != "contextlib":
+                source = linecache.getline(frame.f_code.co_filename, number).strip()
+                # The file of a cell has a random name.
+                file = "" if module == "__main__" else f"{frame.f_code.co_filename}, "
+                shown = [f"{file}line {number}: {source}"] if source else []
+        return [*shown, f"{type(self).__name__}: {self}", *getattr(self, "__notes__", ())]
 
 
 class InvalidError(LineateError, ValueError):

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 import pyarrow as pa
 
-from . import _wire
+from . import _shown_explanation, _wire
 from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
@@ -68,9 +68,12 @@ class ExplainedFeature:
     """Why something cannot be known."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False)
 class Explanation:
-    """A logged prediction: its model, and each value with the loads and files behind it."""
+    """A logged prediction: its model, and each value with the loads and files behind it.
+
+    Notebooks and `print` show it as a table.
+    """
 
     prediction_id: str
     """Its id."""
@@ -106,6 +109,15 @@ class Explanation:
     """The other rows with its id in its log, each with `model`, `logged_at` and `held`."""
     model_warning: str | None = None
     """Says that the model learned from rows that are withdrawn by now, or may have."""
+
+    def __repr__(self) -> str:
+        return _shown_explanation.summary(self)
+
+    def __str__(self) -> str:
+        return _shown_explanation.as_text(self)
+
+    def _repr_html_(self) -> str:
+        return _shown_explanation.as_html(self)
 
 
 @dataclass(frozen=True)

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from dataclasses import dataclass
 from typing import Any
 
+from ._merged_warnings import merged_warnings
 from .definitions import duration_text
 from .errors import in_python
 
 _MARKS = {1: ("+", "new"), 2: ("~", "changed"), 3: ("=", "unchanged")}
 _WARNING = "warning: "
+_EXPRESSION = re.compile(r"(\w+) \S+ = ")
+"""The detail of a service that has the name, the type and the expression of an on-demand feature."""
 
 
 @dataclass(frozen=True)
@@ -71,17 +75,20 @@ class Plan:
         return f" in project {self.project}" if self.project else ""
 
     def __str__(self) -> str:
+        warnings = [_WARNING + warning for warning in merged_warnings(self.warnings)]
         if not self._has_changes():
-            summary = f"nothing to change{self._in_project()}"
-            return "\n".join([summary, *(_WARNING + warning for warning in self.warnings)])
+            return "\n".join([f"nothing to change{self._in_project()}", *warnings])
+
+        # What changes comes first. An unchanged definition is only named if something follows for it.
         marks = {word: mark for mark, word in _MARKS.values()}
         lines = [f"project {self.project}"] if self.project else []
-        for change in self.changes:
+        changed = [change for change in self.changes if change.kind != "unchanged"]
+        affected = [change for change in self.changes if change.kind == "unchanged" and change.consequences]
+        for change in [*changed, *affected]:
             lines.append(f"{marks.get(change.kind, '?')} {change.name}  {change.kind}")
-            lines += [f"    {detail}" for detail in change.details]
+            lines += [f"    {detail}" for detail in _news(change)]
             lines += [f"    -> {consequence}" for consequence in change.consequences]
-        lines += [f"! {confirmation}" for confirmation in self.confirmations]
-        return "\n".join(lines)
+        return "\n".join([*lines, *warnings, *(f"! {confirmation}" for confirmation in self.confirmations)])
 
     def __repr__(self) -> str:
         if not self.applied:
@@ -90,6 +97,16 @@ class Plan:
             f"{sum(change.kind == word for change in self.changes)} {word}" for _, word in _MARKS.values()
         )
         return f"<Plan: applied{self._in_project()}, {counts}>"
+
+
+def _news(change: Change) -> list[str]:
+    """The details without warnings, and without the expressions that a changed service keeps."""
+    details = [detail for detail in change.details if not detail.startswith(_WARNING)]
+    if change.kind == "new" or not change.name.startswith("service "):
+        return details
+    # Other details begin with `+ NAME` or `NAME: ` if that feature is added or changed.
+    touched = {detail.removeprefix("+ ").partition(": ")[0] for detail in details}
+    return [detail for detail in details if not (found := _EXPRESSION.match(detail)) or found[1] in touched]
 
 
 def _answers(service: Any) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import shutil
 import tempfile
 import weakref
@@ -13,7 +14,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from . import _pieces
+from . import _html, _pieces, _text
 from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
@@ -24,12 +25,14 @@ from .rows import BATCH_ROWS, Rows, checked_columns, writing
 
 _METHOD = "Datasets.Preview"
 _REQUEST_BYTES = 64 * 1024 * 1024
+_SHOWN_ROWS = 10
 
 
 class Preview(Rows):
     """The rows that a training set would have: the columns of the labels, then the targets, then the features.
 
     The store keeps nothing of it. The rows are in a temporary file that is removed with this object.
+    Notebooks and `print` show the first ten.
     """
 
     def __init__(self, client: Client, request: Any, on_progress: Progress | None) -> None:
@@ -96,6 +99,25 @@ class Preview(Rows):
 
     def __repr__(self) -> str:
         return f"<Preview: {len(self):,} rows, {len(self.features)} features>"
+
+    def __str__(self) -> str:
+        return "\n".join([_text.table(list(map(_text.line, self._schema.names)), self._first_rows()), self._extent()])
+
+    def _repr_html_(self) -> str:
+        return f"<div>{_html.table(self._schema.names, self._first_rows())}<p>{self._extent()}</p></div>"
+
+    def _first_rows(self) -> list[list[str]]:
+        rows = (row for batch in self.batches(rows=_SHOWN_ROWS) for row in zip(*batch.columns, strict=True))
+        return [[_shown(value) for value in row] for row in itertools.islice(rows, _SHOWN_ROWS)]
+
+    def _extent(self) -> str:
+        first = f"the first {_SHOWN_ROWS} of " if len(self) > _SHOWN_ROWS else ""
+        return f"{first}{_text.counted(len(self), 'row')}, {_text.counted(len(self.features), 'feature')}"
+
+
+def _shown(value: pa.Scalar) -> str:
+    # As a float of Python, the float32 0.1 would be 0.10000000149011612.
+    return _text.value((value.cast(pa.string()) if pa.types.is_float32(value.type) else value).as_py())
 
 
 def _header_of(events: Iterable[Any], report: Progress) -> Any:

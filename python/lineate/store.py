@@ -36,6 +36,7 @@ from ._described import aggregates_of, view_of
 from ._edited import EditCheck, definitions_file
 from ._frames import advising
 from ._local import local_path
+from ._merged_warnings import merged_warnings
 from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
 from ._paths import paths_of, sources_of
@@ -189,7 +190,7 @@ class Store:
             print(plan)
             printed = plan._of_watches() if plan._has_changes() else []
         else:
-            for warning in plan.warnings:
+            for warning in merged_warnings(plan.warnings):
                 logging.getLogger("lineate").warning("%s", warning)
         request = _wire.ApplyRequest(files=files)
         if upgrade:
