@@ -45,8 +45,7 @@ def _operator(symbol: str, *, is_reflected: bool = False) -> Callable[[Expressio
             raise _NotTranslatedError("the expression is too long")
 
         def estimate(values: Mapping[str, float]) -> Estimate:
-            found = combined(left.estimate(values), symbol, right.estimate(values))
-            return Estimate(found.value) if is_whole else found
+            return combined(left.estimate(values), symbol, right.estimate(values))
 
         return Expression(sql, result, estimate, left.inputs | right.inputs)
 
@@ -89,8 +88,11 @@ class Expression:
 
         def estimate(values: Mapping[str, float]) -> Estimate:
             found = self.estimate(values)
-            # Another whole number is a real difference, whatever has caused it.
-            return Estimate(math.modf(found.value)[1]) if result.startswith("int") else found.rounded()
+            if result.startswith("int"):
+                # Another whole number is a real difference, whatever has caused it.
+                return Estimate(math.modf(found.value)[1], bits=64)
+            # Each of the two systems rounds to a float32.
+            return found.rounded(32).rounded(32) if result == "float32" else found.rounded(64)
 
         return Expression(f"CAST({self.sql} AS {_SQL_TYPES[result]})", result, estimate, self.inputs)
 
@@ -159,7 +161,10 @@ def _reason(error: Exception) -> str:
 
 
 def _column(name: str, data_type: str, row: int) -> Expression:
-    return Expression(f'"{name}"', data_type, lambda values: Estimate(values[name]), frozenset({(row, name)}))
+    def estimate(values: Mapping[str, float]) -> Estimate:
+        return Estimate(values[name], bits=32 if data_type == "float32" else 64)
+
+    return Expression(f'"{name}"', data_type, estimate, frozenset({(row, name)}))
 
 
 def _result(results: Any, feature: str) -> Any:

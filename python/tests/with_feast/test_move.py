@@ -24,6 +24,7 @@ from lineate.feast import sources, views
 from lineate.feast.__main__ import main
 from lineate.feast._move import answers, origin
 from lineate.feast.expressions import expressions_of
+from lineate.feast.translation import Output
 from program import Lineate
 from source_servers import HOST
 from source_servers import postgresql as postgresql
@@ -221,7 +222,12 @@ def test_arithmetic_with_32_bits_is_rounded_and_anything_more_is_different(
 
 @pytest.mark.parametrize(
     "function",
-    [lambda x, y: x * 0.1 - y, lambda x, y: (x - 0.3) / (y + 1e-3), lambda x, y: 7 / x * y * y + 1e6 - 1e6],
+    [
+        lambda x, y: x * 0.1 - y,
+        lambda x, y: (x - 0.3) / (y + 1e-3),
+        lambda x, y: 7 / x * y * y + 1e6 - 1e6,
+        lambda x, y: (x * 0.1).astype("float64") + 1e9 - y,
+    ],
 )
 def test_the_bound_of_rounding_holds_for_numpy(function: Any) -> None:
     transformation = SimpleNamespace(udf=lambda rows: rows)
@@ -230,8 +236,35 @@ def test_the_bound_of_rounding_holds_for_numpy(function: Any) -> None:
     expression = function(columns["x"], columns["y"])
     for x, y in np.random.default_rng(1).normal(0.3, 0.2, (2000, 2)).astype("float32"):
         estimate = expression.estimate({"x": float(x), "y": float(y)})
-        assert estimate.value == function(float(x), float(y))
+        assert estimate.value == function(np.float64(x), np.float64(y))
         assert abs(float(function(x, y)) - estimate.value) <= estimate.error
+
+
+@pytest.mark.parametrize("time_type", ["int64", "float64"])
+@pytest.mark.parametrize(
+    ("function", "most"),
+    [
+        (lambda rows: (rows.end - rows.start) / 60, 0),
+        (lambda rows: rows.start + rows.rate - rows.end, 0),
+        (lambda rows: rows.rate.astype("float64") * 1e9, 0),
+        (lambda rows: rows.start + rows.rate * 60 - rows.end, 1e-5),
+    ],
+)
+def test_steps_with_64_bits_explain_no_difference(function: Any, most: float, time_type: str) -> None:
+    """As float32, these seconds since 1970 would be up to a minute off."""
+    transformation = SimpleNamespace(udf=lambda rows: rows)
+    view = SimpleNamespace(mode="pandas", feature_transformation=transformation)
+    types = {"start": time_type, "end": time_type, "rate": "float32"}
+    columns = expressions_of(view, {name: (name, kind) for name, kind in types.items()}, types)
+    expression = function(SimpleNamespace(**columns))
+    assert expression.estimate({"start": 1.7e9, "end": 1.7e9 + 90, "rate": 0.25}).error <= most
+
+
+def test_a_list_that_a_function_passes_on_has_no_bound_of_rounding() -> None:
+    view = SimpleNamespace(mode="pandas", feature_transformation=SimpleNamespace(udf=lambda rows: rows))
+    (expression,) = expressions_of(view, {"x": ("x", "list<float64>")}, {"x": "list<float64>"}).values()
+    output = Output("same:x", "list<float64>", expression=expression, input_names=(("x", "v:x"),))
+    assert answers._most_rounding(output, {"v:x": [0.5]}) == 0
 
 
 @pytest.mark.parametrize("is_read_in_ranges", [False, True])

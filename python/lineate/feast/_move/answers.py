@@ -271,7 +271,7 @@ def _by_value(output: Output, theirs: Any, ours: Any) -> str:
 def _most_rounding(output: Output, values: Mapping[str, Any]) -> float:
     """How much computing with 32 bits can change an on-demand feature with these inputs. It is 0 without a bound."""
     inputs = {column: values[name] for column, name in output.input_names}
-    if output.expression is None or None in inputs.values():
+    if output.expression is None or not all(isinstance(value, int | float) for value in inputs.values()):
         return 0.0
     error = output.expression.estimate({column: float(value) for column, value in inputs.items()}).error
     return error if math.isfinite(error) else 0.0
