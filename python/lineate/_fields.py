@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from types import UnionType
 
 from .errors import InvalidError, WrongTypeError
@@ -16,8 +16,7 @@ def check_single(definition: object, **expected: str) -> None:
     """Checks that each of these fields has one value, if the definition has the field."""
     for name, what in expected.items():
         value = getattr(definition, name, None)
-        is_left_out = isinstance(value, list | dict) and not value
-        if not isinstance(value, _Single) and not is_left_out:
+        if not isinstance(value, _Single) and not _is_left_out(value):
             raise _wrong(definition, name, f"give {what}")
 
 
@@ -31,14 +30,17 @@ def check_several(definition: object, **expected: str) -> None:
 
 
 def check_instance(definition: object, name: str, kinds: type | UnionType, expected: str) -> None:
-    """Checks that a field has one of some types."""
-    if not isinstance(getattr(definition, name), kinds):
+    """Checks that a field has one of some types, or is left out."""
+    value = getattr(definition, name)
+    if not isinstance(value, kinds) and not _is_left_out(value):
         raise _wrong(definition, name, f"give {expected}")
 
 
 def check_values(definition: object, name: str, kinds: type | UnionType, expected: str) -> None:
     """Checks that a field is a dictionary whose values have one of some types."""
-    check_instance(definition, name, Mapping, f"a dictionary that has for each name {expected}")
+    # A series of pandas is no `Mapping`, but has items.
+    if not hasattr(getattr(definition, name), "items"):
+        raise _wrong(definition, name, f"give a dictionary that has for each name {expected}")
     for key, value in getattr(definition, name).items():
         if not isinstance(value, kinds):
             raise WrongTypeError(
@@ -64,6 +66,10 @@ def check_not_column(text: object, *, with_view: bool) -> None:
         view, _, feature = text.partition("__")
         wanted = f"{view}.{feature}" if with_view else feature
         raise InvalidError(f"`{text}` is the name of a column in results; to name that feature, write `{wanted}`")
+
+
+def _is_left_out(value: object) -> bool:
+    return isinstance(value, list | dict) and not value
 
 
 def _wrong(definition: object, name: str, advice: str) -> WrongTypeError:

@@ -15,19 +15,9 @@ _NAMED_ORIGINS = 3
 
 
 def summary(explanation: Explanation) -> str:
-    """Counts every value that is in doubt, so that a short line is no false all-clear."""
-    features = explanation.features.values()
-    counts = {
-        "differing from a repeated lookup": sum(one.matches is False for one in features),
-        "withdrawn": sum(one.withdrawn is True for one in features),
-        "not fully known": sum(one.matches is None or one.withdrawn is None for one in features),
-    }
-    parts = [
-        f"output {_text.value(explanation.output)} of {explanation.model}",
-        _text.counted(len(features), "feature"),
-    ]
-    parts += [f"{count:,} {what}" for what, count in counts.items() if count]
-    text = "; ".join([", ".join(parts), *_cautions(explanation)])
+    """The output, the counts of the features, and the cautions."""
+    output = f"output {_text.value(explanation.output)} of {explanation.model}"
+    text = "; ".join([f"{output}, {_counts(explanation)}", *_cautions(explanation)])
     return _text.line(f"<Explanation {explanation.prediction_id}: {text}>")
 
 
@@ -45,6 +35,18 @@ def as_html(explanation: Explanation) -> str:
     return _html.section(f"Prediction {explanation.prediction_id}", _facts(explanation), cautions, table)
 
 
+def _counts(explanation: Explanation) -> str:
+    """Counts every value that is in doubt, so that neither a short line nor a cut table is a false all-clear."""
+    features = explanation.features.values()
+    counts = {
+        "differing from a repeated lookup": sum(one.matches is False for one in features),
+        "withdrawn": sum(one.withdrawn is True for one in features),
+        "not fully known": sum(one.matches is None or one.withdrawn is None for one in features),
+    }
+    doubts = [f"{count:,} {what}" for what, count in counts.items() if count]
+    return ", ".join([_text.counted(len(features), "feature"), *doubts])
+
+
 def _facts(explanation: Explanation) -> list[tuple[str, str]]:
     sent = explanation.keys | explanation.request
     facts = [
@@ -56,6 +58,7 @@ def _facts(explanation: Explanation) -> list[tuple[str, str]]:
         ("sent", ", ".join(f"{name} = {_text.value(value)}" for name, value in sent.items())),
         ("mode", "" if explanation.mode == "served" else explanation.mode),
         ("approvals", str(len(explanation.approvals) or "")),
+        ("inputs", _counts(explanation)),
     ]
     return [(name, value) for name, value in facts if value]
 

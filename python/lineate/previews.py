@@ -18,7 +18,7 @@ from . import _html, _pieces, _text
 from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
-from ._times import Time, from_us
+from ._times import Time, from_us, without_infinity
 from ._upload import Source
 from .errors import InvalidError, LineateError, lost_connection
 from .rows import BATCH_ROWS, Rows, checked_columns, writing
@@ -107,7 +107,8 @@ class Preview(Rows):
         return f"<div>{_html.table(self._schema.names, self._first_rows())}<p>{self._extent()}</p></div>"
 
     def _first_rows(self) -> list[list[str]]:
-        rows = (row for batch in self.batches(rows=_SHOWN_ROWS) for row in zip(*batch.columns, strict=True))
+        tables = (without_infinity(pa.Table.from_batches([batch])) for batch in self.batches(rows=_SHOWN_ROWS))
+        rows = (row for table in tables for row in zip(*table.columns, strict=True))
         return [[_shown(value) for value in row] for row in itertools.islice(rows, _SHOWN_ROWS)]
 
     def _extent(self) -> str:
@@ -116,8 +117,11 @@ class Preview(Rows):
 
 
 def _shown(value: pa.Scalar) -> str:
-    # As a float of Python, the float32 0.1 would be 0.10000000149011612.
-    return _text.value((value.cast(pa.string()) if pa.types.is_float32(value.type) else value).as_py())
+    try:
+        # As a float of Python, the float32 0.1 would be 0.10000000149011612.
+        return _text.value((value.cast(pa.string()) if pa.types.is_float32(value.type) else value).as_py())
+    except OverflowError:
+        return "(outside of the years 1 to 9999)"
 
 
 def _header_of(events: Iterable[Any], report: Progress) -> Any:

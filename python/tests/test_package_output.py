@@ -5,6 +5,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import lineate
+import pandas as pd
 import pyarrow as pa
 import pytest
 from lineate._merged_warnings import merged_warnings
@@ -125,6 +126,23 @@ def test_an_argument_of_a_wrong_type_is_named_with_what_it_takes(define, message
         define(lineate.View("v", USER, {"x": "int64"}))
 
 
+def test_an_empty_list_is_no_entity_and_a_series_is_a_dictionary():
+    assert lineate.View("v", [], {"x": "int64"}).document() == lineate.View("v", None, {"x": "int64"}).document()
+    assert lineate.Aggregates("a", [], "v", {}).document() == lineate.Aggregates("a", None, "v", {}).document()
+    service = lineate.Service("s", ["v.x"], on_demand=pd.Series({"y": "v__x + 1"}))
+    assert service.document()["on_demand"] == [{"name": "y", "expression": "v__x + 1"}]
+
+
+def test_a_preview_shows_times_that_python_does_not_have(shared):
+    view = lineate.View("terms", USER, {"until": "timestamp"})
+    shared.apply(view, quiet=True)
+    until = pa.array([2**63 - 1, 2**60], pa.timestamp("us", "UTC"))
+    shared.ingest(view, pa.table({"id": [1, 2], "event_timestamp": [DAY] * 2, "until": until}))
+    labels = pa.table({"id": [1, 2], "event_timestamp": [datetime.now(UTC)] * 2})
+    _, infinite, distant, _ = str(shared.preview(labels, lineate.Service("termed", [view]))).splitlines()
+    assert "9999-12-31" in infinite and distant.endswith("(outside of the years 1 to 9999)")
+
+
 def test_a_preview_shows_its_first_rows(shared):
     view = lineate.View("notes", USER, {"note": "string", "share": "float32"})
     shared.apply(view, quiet=True)
@@ -166,6 +184,10 @@ def test_an_explanation_is_a_table_and_its_repr_counts_what_is_in_doubt(shared):
     assert repr(doubtful).endswith(f"1 differing from a repeated lookup, 2 withdrawn, 1 not fully known; {MARKUP}>")
     page = doubtful._repr_html_()
     assert is_escaped(page) and "a repeated lookup has 5" in page and "its rows were erased" in page
+
+    # The table of a notebook ends before the last of these.
+    sound = dict.fromkeys(map(str, range(300)), replace(differing, matches=True, withdrawn=False))
+    assert "301 features, 1 differing" in replace(explanation, features=sound | {"last": differing})._repr_html_()
 
 
 def test_one_result_of_a_check_has_a_line_and_a_table(shared):
