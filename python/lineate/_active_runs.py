@@ -1,18 +1,20 @@
-"""The runs whose `with` blocks are open, and which of them a training set is read in."""
+"""The runs whose `with` blocks are open, and which of them some rows are read in."""
 
 from __future__ import annotations
 
 import contextvars
 import os
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from . import _wire
 from ._client import Client, warn
-from .errors import PermissionDeniedError
+from .errors import NotFoundError, PermissionDeniedError
 
 if TYPE_CHECKING:
+    from .features import Features
     from .runs import Run
 
 
@@ -57,6 +59,24 @@ def record_read(client: Client, nodes: Iterable[str], role: str = "training") ->
                 if client is run._store._client:
                     raise
                 warn([], [f"{node} is not recorded as an input of {run.node}, whose connection may not read it"])
+
+
+def record_rows(client: Client, inputs: Sequence[Any]) -> None:
+    """Makes rows of views and services inputs of the run that has read them, if there is one. Each input is a
+    `RunInput`. One without `up_to_us` stands for all rows that are visible during the run."""
+    if inputs and (run := _reader(client)):
+        try:
+            run._has_read(inputs)
+        except (PermissionDeniedError, NotFoundError) as error:
+            nodes = ", ".join(one.node for one in inputs)
+            warn([], [f"the lineage of {run.node} lacks what it has read of {nodes}: {error.message}"])
+
+
+def record_lookup(client: Client, features: Features) -> None:
+    """Names the service of a lookup once. A record of the rows would make each lookup wait for a write."""
+    if _open:
+        service = "/".join(filter(None, (features._project, features.service)))
+        record_rows(client, [_wire.RunInput(node=f"service:{service}")])
 
 
 def _reader(client: Client) -> Run | None:

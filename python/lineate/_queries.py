@@ -1,19 +1,20 @@
-"""The result of a query as rows to load or as labels, and the run that records what the query has read."""
+"""Rows of a store as rows to load or as labels, and the run that records where they were read."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from . import _wire
 from ._client import Client
 from ._rows import arrow_chunks, described, stored_rows
+from ._view_rows import ViewRows
 from .flight import Query
 from .rows import Rows
 
 _JOB = "sql"
-"""The job of the runs that stand for queries."""
+"""The job of the runs that stand for queries and other reads of views."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +35,7 @@ class RowsSource:
 
     def chunks(self) -> Iterator[bytes]:
         # A query is recorded as a whole. A training set that it only takes labels from is no training data of the run.
-        batches = self.rows._unrecorded_batches() if isinstance(self.rows, Query) else self.rows.batches()
+        batches = self.rows._unrecorded_batches() if isinstance(self.rows, ViewRows) else self.rows.batches()
         return arrow_chunks(self.rows.schema, batches)
 
 
@@ -44,14 +45,20 @@ def query_of(data: object) -> Query | None:
     return rows if isinstance(rows, Query) else None
 
 
-def record(client: Client, query: Query, target: str, parent: str) -> Any:
-    """Records a query as a run with what it reads, in the project of the name `target`, and returns that run. Returns
-    None if it reads nothing of this store, or the server is older."""
-    if set(query._client.connection.addresses).isdisjoint(client.connection.addresses):
-        return None
-    inputs = _wire.QueryInputs.FromString(query._info.app_metadata).inputs
-    if not inputs:
-        return None
+def view_rows_of(data: object) -> ViewRows | None:
+    """The data, if it was read from views."""
+    rows = stored_rows(data)
+    return rows if isinstance(rows, ViewRows) else None
+
+
+def inputs_in(client: Client, rows: ViewRows) -> Sequence[Any]:
+    """What some rows were read from. Empty if they are of another store, or the server is older."""
+    is_of_store = not set(rows._client.connection.addresses).isdisjoint(client.connection.addresses)
+    return rows._inputs() if is_of_store else []
+
+
+def record(client: Client, inputs: Sequence[Any], target: str, parent: str) -> Any:
+    """Records a read as a run with these inputs, in the project of the name `target`, and returns that run."""
     project, slash, _ = target.rpartition("/")
     request = _wire.StartRunRequest(job=f"{project}{slash}{_JOB}", parent=parent, state="completed", inputs=inputs)
     return client.change("Runs.Start", request)

@@ -19,6 +19,7 @@ from ._needs import converted_labels
 from ._rows import ipc_stream, is_row, is_rows, rows_table, to_arrow
 from ._served import is_model, served, split_schema
 from ._times import Time, from_us
+from ._view_rows import ViewRows
 from .errors import InvalidError, LineateError, WrongTypeError, lost_connection
 from .rows import BATCH_ROWS, Rows, checked_columns, writing
 
@@ -26,7 +27,7 @@ _REQUEST_ENTITIES = 262_144
 _REQUEST_BYTES = 16 * 1024 * 1024
 
 
-class FeatureBatch(Rows):
+class FeatureBatch(ViewRows):
     """A row for each entity: its columns, then the features in the order of training.
 
     The rows are in a temporary file that is removed with this object.
@@ -36,6 +37,7 @@ class FeatureBatch(Rows):
         directory = tempfile.mkdtemp(prefix="lineate-")
         weakref.finalize(self, shutil.rmtree, directory, ignore_errors=True)
         self._path = Path(directory, "rows.arrows")
+        self._client = client
         self._rows = 0
         self._model: str | None = None
         table = None if entities is None else _table(client, request, entities)
@@ -43,7 +45,7 @@ class FeatureBatch(Rows):
         while True:
             try:
                 self._header = self._download(client, request, table)
-                return
+                break
             except InvalidError as error:
                 if isinstance(error, WrongTypeError) or not is_model(request.service):
                     raise
@@ -51,6 +53,7 @@ class FeatureBatch(Rows):
                 self._model, request.service = _served(client, request)
             except LineateError as error:
                 retry.wait_if_unavailable(error)
+        self._record_read()
 
     def _download(self, client: Client, first: Any, entities: pa.Table | None) -> Any:
         """Writes all rows to the file, and returns the header of the first answer."""
@@ -112,7 +115,20 @@ class FeatureBatch(Rows):
         """Which rows count at another time than now, as in `Features.mode`."""
         return str(self._header.origin.mode)
 
-    def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
+    def _inputs(self) -> Sequence[Any]:
+        origin = self._header.origin
+        # What was served at an earlier time has the rows of that time, also those that were withdrawn since.
+        times = {origin.read_point_us}
+        if origin.mode == "served" and origin.at_us < origin.as_of_us:
+            # After a correction of the clock, the commit time of `at` is not known here.
+            times = {origin.at_us} if origin.as_of_us == origin.read_point_us else {*times, origin.at_us}
+        return [
+            _wire.RunInput(node=f"service:{origin.service}", up_to_us=min(time, origin.read_point_us)) for time in times
+        ]
+
+    def _unrecorded_batches(
+        self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS
+    ) -> Iterator[pa.RecordBatch]:
         chosen = checked_columns(self._schema, columns)
         with pa.OSFile(str(self._path)) as file:
             for batch in pa.ipc.open_stream(file):

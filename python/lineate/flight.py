@@ -17,8 +17,9 @@ import pyarrow as pa
 
 from . import _active_runs, _wire
 from ._client import Client, warn
+from ._view_rows import ViewRows
 from .errors import InvalidError, LineateError
-from .rows import BATCH_ROWS, Rows, checked_columns, to_pandas
+from .rows import BATCH_ROWS, checked_columns, to_pandas
 
 _MARKER = b"\xff\xff\xff\xff"
 _ALIGNMENT = 8
@@ -30,7 +31,7 @@ _WIDE_QUOTIENTS = "/*+ wide */"
 """The comment that gives the quotients of a statement 256 bits. An error names it if that could help."""
 
 
-class Stream(Rows):
+class Stream(ViewRows):
     """Rows that are streamed each time they are read."""
 
     def __init__(self, client: Client) -> None:
@@ -48,7 +49,9 @@ class Stream(Rows):
     def schema(self) -> pa.Schema:
         return pa.ipc.read_schema(pa.py_buffer(self._info.schema))
 
-    def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
+    def _unrecorded_batches(
+        self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS
+    ) -> Iterator[pa.RecordBatch]:
         chosen = checked_columns(self.schema, columns)
         for endpoint in self._info.endpoint:
             messages = self._client.connection.stream("FlightService.DoGet", endpoint.ticket)
@@ -75,6 +78,10 @@ class History(Stream):
     def _descriptor(self) -> Any:
         return _wire.FlightDescriptor(type=_PATH, path=["view", self._client.reference(self._view)])
 
+    def _inputs(self) -> Sequence[Any]:
+        rows = _wire.ViewTicket.FromString(self._info.endpoint[0].ticket.ticket).rows
+        return [_wire.RunInput(node=f"view:{self._info.flight_descriptor.path[1]}", up_to_us=rows.up_to_us)]
+
     def __repr__(self) -> str:
         return f"<History of {self._view}: `to_pandas()` reads it>"
 
@@ -91,9 +98,12 @@ class Query(Stream):
         command = _wire.FlightCommand(type_url=_STATEMENT, value=statement.SerializeToString())
         return _wire.FlightDescriptor(type=_COMMAND, cmd=command.SerializeToString())
 
-    def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
+    def _inputs(self) -> Sequence[Any]:
+        return list(_wire.QueryInputs.FromString(self._info.app_metadata).inputs)
+
+    def _record_read(self) -> None:
         _active_runs.record_read(self._client, self._training_sets())
-        yield from self._unrecorded_batches(columns, rows)
+        _active_runs.record_rows(self._client, [one for one in self._inputs() if not one.node.startswith("dataset:")])
 
     def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:
         """All rows as a PyArrow table. Quotients of decimals have 256 bits if one of them needs that."""
@@ -102,13 +112,13 @@ class Query(Stream):
         except InvalidError as error:
             if _WIDE_QUOTIENTS not in str(error):
                 raise
-        return Rows.to_arrow(type(self)(self._client, f"{self._statement}\n{_WIDE_QUOTIENTS}"), columns=columns)
+        return Stream.to_arrow(type(self)(self._client, f"{self._statement}\n{_WIDE_QUOTIENTS}"), columns=columns)
 
     def _unrecorded_batches(
         self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS
     ) -> Iterator[pa.RecordBatch]:
         is_empty = True
-        for batch in super().batches(columns=columns, rows=rows):
+        for batch in super()._unrecorded_batches(columns, rows):
             is_empty = is_empty and not batch.num_rows
             yield batch
         if is_empty:
@@ -120,8 +130,7 @@ class Query(Stream):
 
     def _training_sets(self) -> Iterator[str]:
         """The nodes of the training sets whose rows it reads."""
-        inputs = _wire.QueryInputs.FromString(self._info.app_metadata).inputs
-        yield from (one.node for one in inputs if one.node.startswith("dataset:"))
+        yield from (one.node for one in self._inputs() if one.node.startswith("dataset:"))
 
     def _expired(self) -> Iterator[str]:
         """Says which views of the query have rows, but none within their time to live."""
@@ -136,14 +145,14 @@ class Query(Stream):
 
     def _has_no_row(self, table: str) -> bool:
         first = Query(self._client, f"SELECT 1 FROM {table} LIMIT 1")
-        return not any(batch.num_rows for batch in Stream.batches(first))
+        return not any(batch.num_rows for batch in Stream._unrecorded_batches(first))
 
     def __repr__(self) -> str:
         return f"<Query {self._statement!r}: `to_pandas()` runs it>"
 
 
 class _Summary(Query):
-    """Statistics of rows. A run that looks at them does not train on the rows."""
+    """Statistics of rows. A run that looks at those of a training set does not train on it."""
 
     def _training_sets(self) -> Iterator[str]:
         return iter(())

@@ -20,15 +20,16 @@ from ._connection import Retry
 from ._progress import Progress, shown
 from ._times import Time, from_us, without_infinity
 from ._upload import Source
+from ._view_rows import ViewRows
 from .errors import InvalidError, LineateError, lost_connection
-from .rows import BATCH_ROWS, Rows, checked_columns, writing
+from .rows import BATCH_ROWS, checked_columns, writing
 
 _METHOD = "Datasets.Preview"
 _REQUEST_BYTES = 64 * 1024 * 1024
 _SHOWN_ROWS = 10
 
 
-class Preview(Rows):
+class Preview(ViewRows):
     """The rows that a training set would have: the columns of the labels, then the targets, then the features.
 
     The store keeps nothing of it. The rows are in a temporary file that is removed with this object.
@@ -39,6 +40,7 @@ class Preview(Rows):
         directory = tempfile.mkdtemp(prefix="lineate-")
         weakref.finalize(self, shutil.rmtree, directory, ignore_errors=True)
         self._path = Path(directory, "rows.arrows")
+        self._client = client
         self._rows = 0
         content, retry = request.SerializeToString(), Retry(client.connection)
         while True:
@@ -50,6 +52,7 @@ class Preview(Rows):
             except LineateError as error:
                 retry.wait_if_unavailable(error)
         warn(notices)
+        self._record_read()
 
     def _download(self, events: Iterator[Any], report: Progress) -> list[Any]:
         """Writes all rows to the file, and returns the notices."""
@@ -87,7 +90,12 @@ class Preview(Rows):
         """Rows that were written later are not in it."""
         return from_us(self._header.as_of_us)
 
-    def batches(self, *, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS) -> Iterator[pa.RecordBatch]:
+    def _inputs(self) -> Sequence[Any]:
+        return list(self._header.views)
+
+    def _unrecorded_batches(
+        self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS
+    ) -> Iterator[pa.RecordBatch]:
         chosen = checked_columns(self._schema, columns)
         with pa.OSFile(str(self._path)) as file:
             for batch in pa.ipc.open_stream(file):

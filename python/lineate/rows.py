@@ -46,9 +46,12 @@ class Rows(ABC):
 
     def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:
         """All rows as a PyArrow table."""
+        return self._table_of(self.batches(columns=columns), columns)
+
+    def _table_of(self, batches: Iterator[pa.RecordBatch], columns: Sequence[str] | None) -> pa.Table:
         chosen = checked_columns(self.schema, columns)
         schema = self.schema if columns is None else pa.schema([self.schema.field(name) for name in chosen])
-        return pa.Table.from_batches(self.batches(columns=columns), schema)
+        return pa.Table.from_batches(batches, schema)
 
     def to_pandas(self, *, columns: Sequence[str] | None = None) -> pandas.DataFrame:
         """All rows as a pandas data frame. Integers stay integers: with nulls they have the type `Int64`."""

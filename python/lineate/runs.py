@@ -1,7 +1,7 @@
 """Runs of jobs: what a training or an import used, made and measured.
 
 Inside a `with` block of a run, everything that its store loads, makes or registers names the run, and the training sets
-that are read are its inputs.
+and views that are read are its inputs.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ import platform
 import subprocess
 import sys
 import warnings
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib import metadata
 from pathlib import Path
 from types import TracebackType
@@ -24,7 +25,7 @@ from . import _active_runs, _base_models, _queries, _wire
 from ._connection import Retry
 from ._local import local_path
 from ._upload import BytesSource, Source, Uploaded, file_source
-from .errors import InvalidError, LineateError, NotFoundError, unexpected
+from .errors import InvalidError, LineateError, NotFoundError, PermissionDeniedError, unexpected
 
 if TYPE_CHECKING:
     from .aio import AsyncRows
@@ -35,6 +36,9 @@ if TYPE_CHECKING:
 Files = str | os.PathLike[str] | Mapping[str, bytes | str | os.PathLike[str]]
 """A file, a directory, or files and bytes by their paths inside the model."""
 
+_RECORDED_READS = 100
+"""How many reads of one view or service a run records with their rows. Each costs two writes, and seals pushed rows."""
+
 _log = logging.getLogger("lineate")
 
 
@@ -42,6 +46,16 @@ def active(store: Store) -> Run | None:
     """The run in whose `with` block the caller is, if it belongs to this store."""
     run = _active_runs.innermost()
     return run if run and run._store is store else None
+
+
+@contextlib.contextmanager
+def pushing(store: Store, view: str) -> Iterator[None]:
+    """Tells the active run of a push: before it, since it can fail halfway, and after it, since it can read its rows."""
+    if run := active(store):
+        run._pushes_to(view)
+    yield
+    if run:
+        run._pushes_to(view)
 
 
 class Run:
@@ -58,6 +72,9 @@ class Run:
         self._message = store._client.change("Runs.Start", request)
         self._inputs: dict[str, str] = {}
         self._read_by_queries: set[str] = set()
+        self._recorded_reads: set[bytes] = set()
+        self._reads_by_node: Counter[str] = Counter()
+        self._inputs_when_pushed: Counter[str] = Counter()
         self._has_ended = False
 
     @property
@@ -80,16 +97,18 @@ class Run:
 
     def inputs(self, *nodes: str | Rows | AsyncRows[Rows], role: str = "input") -> None:
         """Records what the run used: `view:weather`, `dataset:delays@v1`, `source:b3:…` for a file, or the result of
-        `store.sql`, which stands for the rows that it reads."""
+        `store.sql`, `history`, `get_batch` or `preview`, which stands for the rows that it reads. What is read inside
+        the `with` block is recorded without this call."""
         client = self._store._client
         named = [client.node(node) for node in nodes if isinstance(node, str)]
-        for rows in (node for node in nodes if not isinstance(node, str)):
-            query = _queries.query_of(rows)
-            if query is None:
-                raise unexpected(rows, "text such as `view:weather`, or the result of `store.sql`")
-            recorded = _queries.record(client, query, f"{self._message.project}/", self.id)
-            named += [recorded.record] if recorded else []
-            self._read_by_queries.update(query._training_sets() if recorded else [])
+        for data in (node for node in nodes if not isinstance(node, str)):
+            rows = _queries.view_rows_of(data)
+            if rows is None:
+                raise unexpected(data, "text such as `view:weather`, or the result of `store.sql`")
+            read = _queries.inputs_in(client, rows)
+            if read and not (role == "input" and self._has_recorded(read)):
+                self._record_rows(read, role)
+            self._read_by_queries.update(one.node for one in read if one.node.startswith("dataset:"))
         self._add_inputs(dict.fromkeys(named, role))
 
     def base_model(
@@ -174,6 +193,38 @@ class Run:
         named = {*self._inputs, *self._read_by_queries, *(one.node for one in self._message.inputs)}
         if node not in named:
             self._add_inputs({node: role})
+
+    def _has_read(self, inputs: Sequence[Any]) -> None:
+        """Records a read of views and services. A lookup, or a read after very many others, only names them, which
+        stands for all rows that are visible during the run."""
+        listed = []
+        for one in inputs:
+            if self._has_recorded([one]):
+                continue
+            if one.HasField("up_to_us") and self._reads_by_node[one.node] < _RECORDED_READS:
+                listed.append(one)
+            elif one.node not in self._inputs:
+                self._add_inputs({one.node: "input"})
+        if listed:
+            self._record_rows(listed, "input")
+
+    def _pushes_to(self, view: str) -> None:
+        """Pushed rows name no run, so their view becomes an output. An output only depends on the inputs before it."""
+        if (inputs := len(self._inputs)) > self._inputs_when_pushed[view]:
+            # The push itself explains these errors.
+            with contextlib.suppress(NotFoundError, InvalidError, PermissionDeniedError):
+                self.outputs(f"view:{view}")
+                self._inputs_when_pushed[view] = inputs
+
+    def _has_recorded(self, inputs: Sequence[Any]) -> bool:
+        return all(one.SerializeToString() in self._recorded_reads for one in inputs)
+
+    def _record_rows(self, inputs: Sequence[Any], role: str) -> None:
+        """Records a read as a run of its own, which lists the loads and is an input of this one."""
+        recorded = _queries.record(self._store._client, inputs, f"{self._message.project}/", self.id)
+        self._add_inputs({recorded.record: role})
+        self._recorded_reads.update(one.SerializeToString() for one in inputs)
+        self._reads_by_node.update({one.node for one in inputs})
 
     def _add_inputs(self, inputs: Mapping[str, str]) -> None:
         # Each is sent once: `view:weather` may mean a newer version later.

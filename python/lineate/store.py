@@ -17,6 +17,7 @@ from typing import Any, Protocol
 import pyarrow as pa
 
 from . import (
+    _active_runs,
     _erasures,
     _large_lookup,
     _queries,
@@ -256,7 +257,10 @@ class Store:
         sources = _label_sources(labels, lambda: _needs_of(self._client, request), time, on_progress)
         with advising(labels):
             _add_labels(request, sources)
-            return Preview(self._client, request, on_progress)
+            preview = Preview(self._client, request, on_progress)
+        if (rows := _queries.view_rows_of(labels)) is not None:
+            rows._record_read()
+        return preview
 
     def _definition_files(self, definitions: Sequence[Definition | str | os.PathLike[str]]) -> list[Any]:
         objects = [one for one in definitions if isinstance(one, Definition)]
@@ -450,7 +454,7 @@ class Store:
             allow_absent=bool(allow_absent),
             file_options=self._client.file_options(files, needs_release=bool(allow_absent)),
         )
-        with advising(rows):
+        with advising(rows), runs.pushing(self, opening.view):
             pushed: Pushed = Push(self._client, opening).run(rows)
         warn(pushed.notices)
         return pushed.rows
@@ -649,14 +653,19 @@ class Store:
         name = looked_up(self._client, service.node if isinstance(service, Model) else _name(service))
         request, sent = features_request(name, entities, at_us, mode, self._typed)
         try:
-            return self._look_up(request, sent, max_staleness_us)._asked_at(at_us)
+            return self._recorded(self._look_up(request, sent, max_staleness_us)._asked_at(at_us))
         except InvalidError as error:
             if isinstance(error, WrongTypeError) or not is_model(name):
                 raise
             refusal = error
         # An older server refuses every model. Otherwise, the service explains what is missing.
         model, request.service = served_after(refusal, self._client, name, at_us)
-        return self._look_up(request, sent, max_staleness_us)._of_model(model, request.service)._asked_at(at_us)
+        found = self._look_up(request, sent, max_staleness_us)
+        return self._recorded(found._of_model(model, request.service)._asked_at(at_us))
+
+    def _recorded(self, features: Features) -> Features:
+        _active_runs.record_lookup(self._client, features)
+        return features
 
     def _look_up(self, request: Any, sent: Any, max_staleness_us: int) -> Features:
         name = request.service
@@ -839,16 +848,16 @@ class Store:
         return run.id if run else ""
 
     def _run_of(self, data: Data, target: str) -> str:
-        """The run that makes a load or a training set of some data. A query is recorded first: as an input of the active
-        run, or else as that run."""
-        query, run = _queries.query_of(data), runs.active(self)
-        if query is None:
+        """The run that makes a load or a training set of some data. A read of views is recorded first: as an input of
+        the active run, or else as that run."""
+        rows, run = _queries.view_rows_of(data), runs.active(self)
+        if rows is None:
             return self._run_id()
         if run:
-            run.inputs(query)
+            run.inputs(rows)
             return run.id
-        recorded = _queries.record(self._client, query, target, "")
-        return recorded.run_id if recorded else ""
+        inputs = _queries.inputs_in(self._client, rows)
+        return _queries.record(self._client, inputs, target, "").run_id if inputs else ""
 
     def register_model(
         self,

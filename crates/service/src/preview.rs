@@ -12,7 +12,7 @@ use lineate_node::{
 use lineate_proto::{
     file_options, match_mode,
     v1::{
-        Column, DefinitionFile, Piece, PreviewEvent, PreviewRequest, Progress,
+        Column, DefinitionFile, Piece, PreviewEvent, PreviewRequest, Progress, RunInput,
         preview_event::{End, Event, Header},
     },
 };
@@ -73,7 +73,12 @@ pub async fn run(
         ..Column::default()
     });
     let features = plan.service().output.fields().len() as u32;
-    let header = Header { features, inputs: inputs.collect(), ..Header::default() };
+    let views = plan.stored_views.iter().map(|view| RunInput {
+        node: view.node.clone(),
+        up_to_us: view.up_to.map(|time| time.0),
+        ..RunInput::default()
+    });
+    let header = Header { features, inputs: inputs.collect(), views: views.collect(), ..Header::default() };
     if labels.files.is_empty() {
         return Ok(only(Ok(event(Event::Header(header)))));
     }

@@ -84,7 +84,7 @@ impl PreviewPlan {
         progress: OnProgress,
         cancellation: Cancellation,
     ) -> Result<Preview> {
-        let Self { plan, targets, missing, histories, read_point, mut notices } = self;
+        let Self { plan, targets, missing, histories, read_point, mut notices, .. } = self;
         let (service, read, mode) = (plan.clone(), with_targets(&plan, &targets), labels.mode);
         let labels = tokio::task::spawn_blocking(move || OpenLabels::open(&service, &read, labels)).await??;
         let (reader, joined) = (node.clone(), plan.clone());

@@ -8,6 +8,7 @@ use std::{
 use lineate_node::{
     Node, ServicePlan, Unapplied, ViewPlan,
     api::{Notice, NoticeKind},
+    sql::QueryInput,
 };
 use lineate_state::catalog::{Catalog, Revising, authored};
 use lineate_types::{DataType, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
@@ -28,6 +29,8 @@ pub struct PreviewPlan {
     pub(super) missing: MissingCopies,
     /// The histories of the store that are read.
     pub(super) histories: BTreeSet<HistoryId>,
+    /// The views whose loads and seals have the rows that are read.
+    pub stored_views: Vec<QueryInput>,
     pub(super) read_point: TimestampUs,
     pub(super) notices: Vec<Notice>,
 }
@@ -64,10 +67,23 @@ impl PreviewPlan {
             read.iter().flat_map(|plan| [plan.view.read_history(), plan.view.recorded_history()]).collect();
         let known = stored.histories();
         histories.retain(|history| known.contains(history));
+        let recorded: BTreeSet<HistoryId> = read
+            .iter()
+            .flat_map(ViewPlan::with_key_sources)
+            .map(|plan| plan.view.recorded_history())
+            .collect();
+        let input_of = |history: HistoryId| {
+            let versions =
+                stored.views().filter(|view| view.history == history && view.aggregates().is_none());
+            let view = versions.max_by_key(|view| view.version)?;
+            let node = format!("view:{}/{view}", view.project);
+            Some(QueryInput { node, up_to: Some(read_point), columns: Vec::new() })
+        };
+        let stored_views = recorded.into_iter().filter_map(input_of).collect();
         let notices =
             plan.views.iter().filter_map(|plan| doubt(node, &stored, &planned, &plan.view)).collect();
         let missing = MissingCopies::of(&stored, &planned, &read)?;
-        Ok(Self { plan: Arc::new(plan), targets, missing, histories, read_point, notices })
+        Ok(Self { plan: Arc::new(plan), targets, missing, histories, stored_views, read_point, notices })
     }
 
     /// The service.
