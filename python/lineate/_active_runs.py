@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from .features import Features
     from .runs import Run
 
+ALL_PARTS = "all"
+"""Stands for all rows of a training set, where a part of its split could be named."""
+
 
 @dataclass(frozen=True)
 class _Block:
@@ -49,10 +52,13 @@ def innermost() -> Run | None:
     return next(reversed(_enclosing.get()), None)
 
 
-def record_read(client: Client, nodes: Iterable[str], role: str = "training") -> None:
-    """Makes some nodes, by default training sets, inputs of the run that reads them, if there is one."""
+def record_read(client: Client, nodes: Iterable[str], role: str = "training", part: str | None = None) -> None:
+    """Makes some nodes, by default training sets, inputs of the run that reads them, if there is one. `part` says which
+    rows were read, if any: a part of a split, or `ALL_PARTS`."""
     if run := _reader(client):
         for node in nodes:
+            if part:
+                run._parts_read.setdefault(node, set()).add(part)
             try:
                 run._uses(node, role)
             except PermissionDeniedError:

@@ -102,7 +102,7 @@ class Query(Stream):
         return list(_wire.QueryInputs.FromString(self._info.app_metadata).inputs)
 
     def _record_read(self) -> None:
-        _active_runs.record_read(self._client, self._training_sets())
+        _active_runs.record_read(self._client, self._training_sets(), part=_active_runs.ALL_PARTS)
         _active_runs.record_rows(self._client, [one for one in self._inputs() if not one.node.startswith("dataset:")])
 
     def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:

@@ -24,8 +24,10 @@ from typing import TYPE_CHECKING, Any
 from . import _active_runs, _base_models, _queries, _wire
 from ._connection import Retry
 from ._local import local_path
+from ._rows import stored_rows
 from ._upload import BytesSource, Source, Uploaded, file_source
 from .errors import InvalidError, LineateError, NotFoundError, PermissionDeniedError, unexpected
+from .training_set import _Part
 
 if TYPE_CHECKING:
     from .aio import AsyncRows
@@ -75,6 +77,8 @@ class Run:
         self._recorded_reads: set[bytes] = set()
         self._reads_by_node: Counter[str] = Counter()
         self._inputs_when_pushed: Counter[str] = Counter()
+        self._parts_read: dict[str, set[str]] = {}
+        self._part_parameters: set[str] = set()
         self._has_ended = False
 
     @property
@@ -268,6 +272,27 @@ class Run:
 
     def __repr__(self) -> str:
         return f"<Run {self.node.removeprefix('run:')}: {self._message.state}>"
+
+
+def trained_parts(run: Run | None, datasets: Iterable[object]) -> dict[str, str]:
+    """The parameters that say on which parts of its training sets a model was trained. Those are the parts among
+    `datasets`, or else those that the run has read, where `test` only counts if it has read no other."""
+    named: dict[str, set[str]] = {}
+    for rows in map(stored_rows, datasets):
+        if isinstance(rows, _Part):
+            named.setdefault(rows.node, set()).add(rows._part)
+    read = {} if run is None else run._parts_read.copy()
+    parts_by_node = {node: parts - {"test"} or parts for node, parts in read.items()} | named
+
+    parameters = {}
+    for node, parts in parts_by_node.items():
+        if _active_runs.ALL_PARTS not in parts:
+            parameters[f"parts_of_{node}"] = ", ".join(sorted(parts))
+    if run is None:
+        return parameters
+    # A parameter stays with the run, so that of an earlier model must be overwritten.
+    run._part_parameters.update(parameters)
+    return dict.fromkeys(run._part_parameters, _active_runs.ALL_PARTS) | parameters
 
 
 def code_revision() -> str:

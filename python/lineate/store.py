@@ -790,7 +790,7 @@ class Store:
         return self._used(TrainingSet(self._client, self._client.connection.read("Datasets.Show", request)))
 
     def _used(self, training_set: TrainingSet) -> TrainingSet:
-        training_set._record_read()
+        _active_runs.record_read(self._client, [training_set.node])
         return training_set
 
     def history(self, view: str | View) -> flight.History:
@@ -871,6 +871,7 @@ class Store:
     ) -> Model:
         """Registers a new version of a model with its files and training sets. `Run.model` does it for a run."""
         run = run or runs.active(self)
+        datasets = list(datasets)
         uploads = runs.uploads(self, files)
         request = _wire.RegisterModelRequest(
             name=self._client.reference(name),
@@ -879,7 +880,7 @@ class Store:
             ],
             files=[_wire.ModelUpload(path=path, upload_id=sent.hash) for path, sent in uploads.items()],
             code="" if run else runs.code_revision(),
-            parameters=runs._texts(parameters or {}),
+            parameters=runs.trained_parts(run, datasets) | runs._texts(parameters or {}),
             metrics=runs._numbers(metrics or {}),
             run=run.id if run else "",
         )

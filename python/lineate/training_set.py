@@ -197,6 +197,8 @@ class TrainingSet(TrainingSetFacts, Rows):
     Of these, `batches` copies only one part at a time.
     """
 
+    _part = _active_runs.ALL_PARTS
+
     def __init__(self, client: Client, message: Any) -> None:
         super().__init__(message)
         self._client = client
@@ -229,7 +231,7 @@ class TrainingSet(TrainingSetFacts, Rows):
         return self._downloaded()
 
     def _record_read(self) -> None:
-        _active_runs.record_read(self._client, [self.node])
+        _active_runs.record_read(self._client, [self.node], part=self._part)
 
     def _downloaded(self) -> Path:
         if self._file is None or not self._file.exists():
@@ -323,7 +325,9 @@ class TrainingSet(TrainingSetFacts, Rows):
             shutil.copyfile(source, file)
 
     def split(self, part: str) -> TrainingSet:
-        """The rows of one part of a training set that is split: `train`, `validation` or `test`."""
+        """The rows of one part of a training set that is split: `train`, `validation` or `test`.
+
+        If a run reads only parts, its models are monitored against those, apart from `test`."""
         if not self.split_rule:
             raise InvalidError(f"{self.name} is not split; make a version with `store.training_set(..., split=...)`")
         if part not in _PARTS:

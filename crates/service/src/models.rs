@@ -17,7 +17,7 @@ use lineate_proto::v1::{
 };
 use lineate_state::meta::{ModelState, RunFacts};
 use lineate_types::{Hash, Name, Requester, TimestampUs};
-use lineate_watch::gate;
+use lineate_watch::{gate, parts::Parts};
 
 use crate::{
     App, Error, Result, blocking,
@@ -226,6 +226,18 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
 #[doc(hidden)]
 pub fn lacks_inputs(app: &App, model: Hash) -> bool {
     gate::lacks_inputs(app.node(), model)
+}
+
+/// How many rows of a training set a version was trained on: those of the parts that its run names, or all. `None` if one of the two
+/// was removed. Blocks. Internal.
+#[doc(hidden)]
+pub fn trained_rows(app: &App, model: Hash, dataset: Hash) -> Option<u64> {
+    let (model, set) = {
+        let meta = app.node().meta().read();
+        let model = meta.models().find(|state| state.record == model)?.clone();
+        (model, meta.datasets().find(|state| state.record == dataset)?.clone())
+    };
+    Some(Parts::trained_on(app.node(), &model, &set).rows(&set))
 }
 
 /// Records a new version of a model.

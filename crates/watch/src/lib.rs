@@ -19,6 +19,8 @@ mod log_position;
 pub mod models;
 mod monitor;
 mod pairs;
+#[doc(hidden)]
+pub mod parts;
 mod query;
 mod result;
 mod results;

@@ -40,6 +40,9 @@ def read(spark: SparkSession, store: Store, node: Thing) -> DataFrame:
     if kind not in ("view", "dataset") or not name:
         raise InvalidError(f"`{_node(node)}` has no rows to read; write `view:NAME` or `dataset:NAME`")
     found = store.dataset(name) if kind == "dataset" else None
+    if found is not None:
+        part = node._part if isinstance(node, _Part) else _active_runs.ALL_PARTS
+        _active_runs.record_read(client, [found.node], part=part)
     if found is not None and found._is_in_parts:
         listed = _parts.listing(client, found.name)
         frame = _frame(spark, _parts.schema_of(listed), len(listed.parts), functools.partial(_part_rows, listed))

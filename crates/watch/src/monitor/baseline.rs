@@ -12,11 +12,13 @@ use lineate_statistics::{
     Values,
     reference::{Aspect, Learner, Reference, Windows},
 };
-use lineate_training::DatasetRows;
 use lineate_types::{DurationUs, Hash, VersionedName};
 
-use super::DAY_US;
-use crate::{Result, invalid, unreadable};
+use super::{
+    DAY_US,
+    trained_rows::{TrainedColumn, TrainedRows},
+};
+use crate::{Result, invalid, parts::Parts, unreadable};
 
 /// The values of one column of so many rows take 800 MB.
 const MOST_ROWS: u64 = 100_000_000;
@@ -30,6 +32,7 @@ const KEPT: usize = 256;
 pub(super) struct Baseline {
     pub(super) features: Vec<Arc<Feature>>,
     pub(super) windows: usize,
+    pub(super) rows: u64,
 }
 
 /// One feature.
@@ -46,25 +49,26 @@ pub(crate) struct Baselines(Arc<Mutex<Kept>>);
 struct Kept {
     /// The steps of erasures and the removals that there had been.
     erasures: (u64, u64),
-    baselines: HashMap<(Hash, i64), Arc<Baseline>>,
+    baselines: HashMap<(Hash, Parts, i64), Arc<Baseline>>,
 }
 
 impl Baselines {
-    /// The baseline of a training set. Blocks.
+    /// The baseline of some parts of a training set. Blocks.
     pub(super) fn of(
         &self,
         node: &Node,
         dataset: &DatasetState,
+        parts: Parts,
         window: DurationUs,
     ) -> Result<Arc<Baseline>> {
-        let (key, erasures) = ((dataset.record, window.0), self.forget_erased(node));
+        let (key, erasures) = ((dataset.record, parts, window.0), self.forget_erased(node));
         if let Some(known) = self.lock().baselines.get(&key) {
             return Ok(known.clone());
         }
         // An erasure may have replaced its files.
         let name = VersionedName { name: dataset.draft.name.clone(), version: Some(dataset.version) };
-        let baseline =
-            Arc::new(Baseline::of(node, &node.records().dataset(&dataset.draft.project, &name)?, window)?);
+        let current = node.records().dataset(&dataset.draft.project, &name)?;
+        let baseline = Arc::new(Baseline::of(node, &current, parts, window)?);
         if self.forget_erased(node) == erasures {
             let baselines = &mut self.lock().baselines;
             if baselines.len() >= KEPT {
@@ -93,7 +97,7 @@ impl Baselines {
 
 impl Baseline {
     /// Reads one column after the other.
-    fn of(node: &Node, dataset: &DatasetState, window: DurationUs) -> Result<Self> {
+    fn of(node: &Node, dataset: &DatasetState, parts: Parts, window: DurationUs) -> Result<Self> {
         let draft = &dataset.draft;
         if draft.rows > MOST_ROWS {
             return Err(invalid(format!(
@@ -101,7 +105,8 @@ impl Baseline {
                 draft.rows
             )));
         }
-        let read = |position: usize| DatasetRows::all_or_sample(node, dataset)?.select(vec![position]);
+        let trained = TrainedRows::new(node, dataset, parts)?;
+        let read = |position: usize| trained.column(position);
         let position = |name: &str| draft.columns.iter().position(|column| column.name == name);
         let time =
             position(&draft.spine.time_column).ok_or_else(|| invalid("its training set has no time"))?;
@@ -130,12 +135,12 @@ impl Baseline {
         for position in (draft.spine.columns as usize..draft.columns.len()).chain(sent) {
             features.push(Arc::new(Feature::of(|| read(position), &windows, window)?));
         }
-        Ok(Self { features, windows: windows.numbers.len() })
+        Ok(Self { features, windows: windows.numbers.len(), rows: windows.of_rows.len() as u64 })
     }
 }
 
 impl Feature {
-    fn of(read: impl Fn() -> Result<DatasetRows>, windows: &Windows, length: DurationUs) -> Result<Self> {
+    fn of(read: impl Fn() -> Result<TrainedColumn>, windows: &Windows, length: DurationUs) -> Result<Self> {
         let field = read()?.schema().field(0).clone();
         let mut aspects = Vec::new();
         for (aspect, kind) in Aspect::all_of(field.data_type()) {

@@ -16,7 +16,7 @@ use super::{
     names_column,
     served::{Served, ServedColumn},
 };
-use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking};
+use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking, parts::Parts};
 
 const FIRST_TIME: &str = "above its limit for the first time";
 /// The most windows that are read to find the start of a failure. If none of them is within all limits, that is a failure, too.
@@ -30,6 +30,8 @@ pub(super) struct Compared<'a> {
     pub(super) log: &'a Log,
     pub(super) window: Window,
     pub(super) present: Present,
+    /// The parts of the training set that the model was trained on.
+    pub(super) parts: Parts,
 }
 
 /// What a comparison has found.
@@ -73,7 +75,7 @@ impl Compared<'_> {
         let unknown = |why: &str| vec![Finding::new("(predictions)", State::Unknown, why)];
         let mut findings = match &reference {
             None => unknown("the version has no training set to compare them with"),
-            Some(set) if set.draft.rows < LEAST_ROWS => {
+            Some(_) if baseline.rows < LEAST_ROWS => {
                 unknown(&format!("its training set has fewer than {LEAST_ROWS} rows"))
             }
             Some(_) if served.rows < LEAST_ROWS => vec![too_few(served.rows, start)],
@@ -113,7 +115,8 @@ impl Compared<'_> {
 
     pub(super) async fn baseline(&self, set: DatasetState) -> Result<Arc<Baseline>> {
         let (node, baselines, length) = (self.node.clone(), self.baselines.clone(), self.monitor.window);
-        blocking(move || baselines.of(&node, &set, length)).await
+        let parts = self.parts;
+        blocking(move || baselines.of(&node, &set, parts, length)).await
     }
 
     pub(super) async fn served(&self, features: &[Arc<Feature>], window: Window) -> Result<Served> {

@@ -9,6 +9,7 @@ mod logged;
 mod select_list;
 mod served;
 mod skew;
+mod trained_rows;
 
 use std::{
     cmp::Reverse,
@@ -36,10 +37,14 @@ use self::{
     served::ServedColumn,
     skew::{SkewReport, TrainingJoin},
 };
-use crate::{CheckResult, Finding, LogPosition, Present, Result, State, Store, blocking, models};
+use crate::{
+    CheckResult, Finding, LogPosition, Present, Result, State, Store, blocking, models, parts::Parts,
+};
 
 /// How many columns a detail names.
 const NAMED: usize = 10;
+/// How many versions are tried for a period before the first promotion, beside the first one. Each costs a scan of the period.
+const TRIED_VERSIONS: usize = 16;
 const NO_VERSION: &str = "no version has the alias";
 const DAY_US: f64 = 86_400e6;
 
@@ -60,8 +65,10 @@ pub struct Distributions {
 /// The version that a monitor watches.
 struct Watched {
     model: ModelState,
-    /// The largest of its training sets.
+    /// The training set of which it was trained on the most rows.
     reference: Option<DatasetState>,
+    /// The parts of that set that it was trained on.
+    parts: Parts,
     /// The features that only the others have.
     of_other_sets: BTreeSet<String>,
     /// The services of all of them.
@@ -82,7 +89,8 @@ pub(crate) async fn run(
     result: &mut CheckResult,
 ) -> Result<()> {
     let watched = Watched::read(&store.node, &result.project, monitor, (present, at)).await?;
-    let Some(Watched { model, reference, of_other_sets, trained, joins, log, mut findings }) = watched else {
+    let Some(Watched { model, reference, parts, of_other_sets, trained, joins, log, mut findings }) = watched
+    else {
         let Monitor { model, alias, .. } = monitor;
         let why = match at < present.now {
             true => format!("no version had the alias at {at}"),
@@ -102,11 +110,15 @@ pub(crate) async fn run(
         }
         Some(log) => {
             result.query = log.query(window);
-            let compared = Compared { node: &store.node, baselines, monitor, log, window, present };
+            let compared = Compared { node: &store.node, baselines, monitor, log, window, present, parts };
             skew = skew::report(&compared, &joins).await;
             result.cause = skew.cause.take().unwrap_or_default();
+            let which_rows = reference.as_ref().and_then(|set| which_rows(set, parts));
             match compared.run(reference, &of_other_sets).await {
-                Ok(found) => comparison = found,
+                Ok(found) => {
+                    comparison = found;
+                    comparison.caveats.extend(which_rows);
+                }
                 Err(error) => {
                     result.cause = error.to_string();
                     findings.push(Finding::new(
@@ -143,6 +155,13 @@ pub(crate) async fn run(
     Ok(())
 }
 
+/// Says which rows of a split training set the predictions are compared with.
+fn which_rows(set: &DatasetState, parts: Parts) -> Option<String> {
+    set.draft.spine.split.as_ref()?;
+    let rows = parts.names().map_or("all parts".to_owned(), |names| format!("`{}`", names.join("` and `")));
+    Some(format!("the training rows are {rows} of {}@v{}", set.draft.name, set.version))
+}
+
 /// Makes a recorded result unknown if the alias has moved since, because it says nothing about the version that has the alias now.
 pub(crate) fn discard_if_moved(meta: &Meta, monitor: &Monitor, result: &mut CheckResult) {
     let versions = meta.model_versions(&result.project, &monitor.model);
@@ -175,8 +194,8 @@ pub(crate) async fn distributions(
 ) -> Result<Option<Distributions>> {
     let (present, window) = (Present::of(node).await?, Window::before(at, monitor.window));
     let watched = Watched::read(node, project, monitor, (present, at)).await?;
-    let Some(Watched { reference: Some(set), log: Some(log), .. }) = watched else { return Ok(None) };
-    let compared = Compared { node, baselines, monitor, log: &log, window, present };
+    let Some(Watched { reference: Some(set), log: Some(log), parts, .. }) = watched else { return Ok(None) };
+    let compared = Compared { node, baselines, monitor, log: &log, window, present, parts };
     let mut features = compared.baseline(set.clone()).await?.features.clone();
     features.retain(|feature| feature.name == column);
     let served = compared.served(&features, window).await?;
@@ -213,47 +232,84 @@ impl Watched {
         monitor: &Monitor,
         (present, at): (Present, TimestampUs),
     ) -> Result<Option<Self>> {
-        let (node, project, monitor) = (node.clone(), project.clone(), monitor.clone());
-        blocking(move || {
-            let meta = node.meta().read();
-            let versions = meta.model_versions(&project, &monitor.model);
-            let model = match at < present.now {
-                true => promoted_at(&meta, versions, &monitor.alias, at)?,
-                false => versions.iter().find(|model| model.aliases.contains(&monitor.alias)),
+        let (reader, project, asked) = (node.clone(), project.clone(), monitor.clone());
+        let candidates = blocking(move || {
+            let meta = reader.meta().read();
+            let versions = meta.model_versions(&project, &asked.model);
+            let candidates = match at < present.now {
+                true => promoted_at(&meta, versions, &asked.alias, at)?,
+                false => Vec::from_iter(versions.iter().find(|model| model.aliases.contains(&asked.alias))),
             };
-            Ok(model.map(|model| Self::of(&meta, model, &monitor, at)))
+            Ok(candidates.into_iter().cloned().collect::<Vec<_>>())
         })
-        .await
+        .await?;
+        let window = Window::before(at, monitor.window);
+        let Some(model) = first_with_predictions(node, candidates, present, window).await? else {
+            return Ok(None);
+        };
+        let (node, monitor) = (node.clone(), monitor.clone());
+        blocking(move || Ok(Some(Self::of(&node, model, &monitor, at)))).await
     }
 
-    fn of(meta: &Meta, model: &ModelState, monitor: &Monitor, at: TimestampUs) -> Self {
-        let sets = training_sets(meta, model);
+    /// Blocks.
+    fn of(node: &Node, model: ModelState, monitor: &Monitor, at: TimestampUs) -> Self {
+        // The parts are texts on disk, which are read without the lock of the state.
+        let sets: Vec<DatasetState> =
+            training_sets(&node.meta().read(), &model).into_iter().cloned().collect();
+        let mut largest_first: Vec<(&DatasetState, Parts)> =
+            sets.iter().rev().map(|set| (set, Parts::trained_on(node, &model, set))).collect();
+        largest_first.sort_by_key(|(set, parts)| Reverse(parts.rows(set)));
+        let (reference, parts) = largest_first.first().copied().unzip();
+        let sets: Vec<&DatasetState> = largest_first.into_iter().map(|(set, _)| set).collect();
+
+        let meta = node.meta().read();
         let created = meta.clock_corrections().time_of(model.created);
         let age = monitor.max_age.map(|most| age(DurationUs(at.0.saturating_sub(created.0).max(0)), most));
-        let reference = sets.iter().copied().max_by_key(|set| set.draft.all_rows());
-        let compared = features_of(meta, reference.as_slice());
+        let compared = features_of(&meta, reference.as_slice());
+        let join_of = |set: &&DatasetState| Some((services_of(&meta, &[*set]).pop()?, set.draft.mode));
         Self {
-            of_other_sets: features_of(meta, &sets).difference(&compared).cloned().collect(),
-            trained: services_of(meta, &sets),
-            joins: joins_of(meta, &sets),
+            of_other_sets: features_of(&meta, &sets).difference(&compared).cloned().collect(),
+            trained: services_of(&meta, &sets),
+            joins: sets.iter().filter_map(join_of).collect(),
             reference: reference.cloned(),
-            log: Log::of(meta.catalog(), model),
+            parts: parts.unwrap_or_default(),
+            log: Log::of(meta.catalog(), &model),
             findings: Vec::from_iter(age),
-            model: model.clone(),
+            model,
         }
     }
+}
+
+/// The first of some versions that has logged a prediction in a window. If none has, it is the first of all.
+async fn first_with_predictions(
+    node: &Node,
+    candidates: Vec<ModelState>,
+    present: Present,
+    window: Window,
+) -> Result<Option<ModelState>> {
+    if candidates.len() > 1 {
+        for model in &candidates {
+            let Some(log) = Log::of(&node.catalog(), model) else { break };
+            let predictions = log.open(node, present, window).await?;
+            let count = move || {
+                let mut rows = 0;
+                predictions.read(|logged| {
+                    rows += logged.rows.num_rows();
+                    Ok(())
+                })?;
+                Ok(rows)
+            };
+            if blocking(count).await? > 0 {
+                return Ok(Some(model.clone()));
+            }
+        }
+    }
+    Ok(candidates.into_iter().next())
 }
 
 /// The training sets of a model that were not removed.
 fn training_sets<'m>(meta: &'m Meta, model: &ModelState) -> Vec<&'m DatasetState> {
     models::training_sets(meta, model).iter().filter_map(|record| models::dataset(meta, record)).collect()
-}
-
-/// The largest set comes first, and of equal ones the last, which is also the reference for drift.
-fn joins_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<TrainingJoin> {
-    let mut sets: Vec<&DatasetState> = sets.iter().rev().copied().collect();
-    sets.sort_by_key(|set| Reverse(set.draft.all_rows()));
-    sets.into_iter().filter_map(|set| Some((services_of(meta, &[set]).pop()?, set.draft.mode))).collect()
 }
 
 fn services_of(meta: &Meta, sets: &[&DatasetState]) -> Vec<ServiceDefinition> {
@@ -287,13 +343,14 @@ fn features_of(meta: &Meta, sets: &[&DatasetState]) -> BTreeSet<String> {
     joined.map(|column| column.name.as_str()).chain(sent).map(str::to_owned).collect()
 }
 
-/// The version that had an alias at a past time. Before the first promotion it is the first one, so that an imported log can be checked.
+/// The version that had an alias at a past time. Before the first promotion, a backtest or an imported log can be of any version that got
+/// the alias later, so these are returned, the last one first.
 fn promoted_at<'m>(
     meta: &Meta,
     versions: &'m [ModelState],
     alias: &Name,
     at: TimestampUs,
-) -> lineate_node::Result<Option<&'m ModelState>> {
+) -> lineate_node::Result<Vec<&'m ModelState>> {
     let (ledger, mut promotions) = (meta.ledger(), Vec::new());
     for model in versions {
         for edge in ledger.graph().edges(model.record, Direction::Down, At::Newest) {
@@ -308,9 +365,15 @@ fn promoted_at<'m>(
     }
     promotions.sort_by_key(|(entry, _)| entry.seq);
     let has_happened = |commit_time: TimestampUs| meta.clock_corrections().time_of(commit_time) <= at;
-    let last = promotions.iter().rfind(|(entry, _)| has_happened(entry.commit_time)).or(promotions.first());
-    let kept = last.filter(|(entry, _)| ledger.removed_at(&entry.record).is_none_or(|removed| removed > at));
-    Ok(kept.map(|(_, model)| *model))
+    let candidates: Vec<_> = match promotions.iter().rfind(|(entry, _)| has_happened(entry.commit_time)) {
+        Some(last) => vec![last],
+        None => promotions.iter().rev().take(TRIED_VERSIONS).chain(promotions.first()).collect(),
+    };
+    let mut seen = BTreeSet::new();
+    let kept = candidates.into_iter().filter(|(entry, model)| {
+        ledger.removed_at(&entry.record).is_none_or(|removed| removed > at) && seen.insert(model.version)
+    });
+    Ok(kept.map(|(_, model)| *model).collect())
 }
 
 fn age(age: DurationUs, most: DurationUs) -> Finding {

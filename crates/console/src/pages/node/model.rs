@@ -57,7 +57,7 @@ pub(super) fn page(visit: &Visit, subject: &Subject, detail: &Detail, watched: &
     );
     let writes = may_write(app, &subject.node);
     Ok(with_headline(page, app, detail, (own, &model), other.zip(other_model.as_ref()))
-        .figure("Training rows", training_rows(app, &model))
+        .figure("Training rows", training_rows(app, own, &model))
         .figure("Approvals", Cell::number(own.approvals as u64))
         .figure("Trained", Cell::age(own.created, app.now()).below(&words::time(own.created)))
         .wide(lineage::around(app, &subject.node, u32::MAX, 1)?)
@@ -305,8 +305,11 @@ fn dataset_title(dataset: &str) -> String {
     if dataset.contains(':') { dataset.to_owned() } else { format!("dataset:{dataset}") }
 }
 
-fn training_rows(app: &App, model: &Model) -> Cell {
-    let rows = |dataset: &String| resolve(app, &dataset_title(dataset)).ok()?.rows;
+fn training_rows(app: &App, own: &Summary, model: &Model) -> Cell {
+    let rows = |dataset: &String| {
+        let node = resolve(app, &dataset_title(dataset)).ok()?;
+        models::trained_rows(app, own.record, node.id).or(node.rows)
+    };
     let rows = model.datasets.iter().map(rows).sum::<Option<u64>>().filter(|_| !model.datasets.is_empty());
     Cell::from(rows.map(Cell::number)).or("unknown")
 }
