@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextvars
 import os
 import threading
+from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -33,6 +34,8 @@ class _Block:
 
 _enclosing: contextvars.ContextVar[tuple[Run, ...]] = contextvars.ContextVar("lineate_runs", default=())
 _open: dict[Run, _Block] = {}
+_last_training_sets: deque[tuple[frozenset[str], str]] = deque(maxlen=5)
+"""The last training sets that this process has read, each with the addresses of its store."""
 
 
 def enter(run: Run, *, is_async: bool) -> contextvars.Token[tuple[Run, ...]]:
@@ -55,6 +58,11 @@ def innermost() -> Run | None:
 def record_read(client: Client, nodes: Iterable[str], role: str = "training", part: str | None = None) -> None:
     """Makes some nodes, by default training sets, inputs of the run that reads them, if there is one. `part` says which
     rows were read, if any: a part of a split, or `ALL_PARTS`."""
+    nodes = list(nodes)
+    for node in nodes:
+        read = (frozenset(client.connection.addresses), node)
+        if role == "training" and read not in _last_training_sets.copy():
+            _last_training_sets.append(read)
     if run := _reader(client):
         for node in nodes:
             if part:
@@ -65,6 +73,12 @@ def record_read(client: Client, nodes: Iterable[str], role: str = "training", pa
                 if client is run._store._client:
                     raise
                 warn([], [f"{node} is not recorded as an input of {run.node}, whose connection may not read it"])
+
+
+def last_training_sets(client: Client) -> list[str]:
+    """The nodes of the last few training sets that this process has read from a store, in a run or not."""
+    own = client.connection.addresses
+    return [node for addresses, node in _last_training_sets.copy() if not addresses.isdisjoint(own)]
 
 
 def record_rows(client: Client, inputs: Sequence[Any]) -> None:

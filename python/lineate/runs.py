@@ -22,6 +22,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from . import _active_runs, _base_models, _queries, _wire
+from ._client import warn
 from ._connection import Retry
 from ._local import local_path
 from ._rows import stored_rows
@@ -152,7 +153,8 @@ class Run:
         parameters: Mapping[str, Any] | None = None,
     ) -> Model:
         """Registers the model that the run trained, with its files. The training sets that the run read are its
-        ancestors, also if they were removed since."""
+        ancestors, also if they were removed since. A `DataWarning` says if it seems to lack one."""
+        self._warn_if_untrained(name)
         datasets = self._kept(self._training_sets())
         while True:
             try:
@@ -182,6 +184,21 @@ class Run:
                 # Without a version, it means the one that was the newest then.
                 found += [name] if "@" in name else [one for one in recorded if one.startswith(f"{name}@")]
         return list(dict.fromkeys(found))
+
+    def _warn_if_untrained(self, model: str) -> None:
+        """A run with other inputs may need no training set, so it is only told of sets that it seems to have missed."""
+        inputs = {one.node: one.role for one in self._message.inputs}
+        if "training" in inputs.values() or "training" in self._inputs.values():
+            return
+        named = {*inputs, *self._read_by_queries}
+        missed = [node for node in _active_runs.last_training_sets(self._store._client) if node not in named]
+        if inputs and not missed:
+            return
+        advice = "read its rows inside the `with` block"
+        if missed:
+            naming = f'`run.inputs("{missed[-1]}", role="training")`'
+            advice = f"this process has read {', '.join(missed)} outside of the run; {advice}, or first call {naming}"
+        warn((), [f"the model `{model}` has no training set, so it cannot be looked up or monitored; {advice}"])
 
     def _kept(self, datasets: list[str]) -> list[str]:
         """Those that were not removed. The others stay inputs of the run, and so ancestors of its models."""
@@ -276,13 +293,14 @@ class Run:
 
 def trained_parts(run: Run | None, datasets: Iterable[object]) -> dict[str, str]:
     """The parameters that say on which parts of its training sets a model was trained. Those are the parts among
-    `datasets`, or else those that the run has read, where `test` only counts if it has read no other."""
+    `datasets`, or else `train` and `validation` as far as the run has read them. A run that has not read `train`
+    got its rows in another way, so all rows count."""
     named: dict[str, set[str]] = {}
     for rows in map(stored_rows, datasets):
         if isinstance(rows, _Part):
             named.setdefault(rows.node, set()).add(rows._part)
     read = {} if run is None else run._parts_read.copy()
-    parts_by_node = {node: parts - {"test"} or parts for node, parts in read.items()} | named
+    parts_by_node = {node: parts - {"test"} for node, parts in read.items() if "train" in parts} | named
 
     parameters = {}
     for node, parts in parts_by_node.items():

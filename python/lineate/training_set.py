@@ -327,7 +327,8 @@ class TrainingSet(TrainingSetFacts, Rows):
     def split(self, part: str) -> TrainingSet:
         """The rows of one part of a training set that is split: `train`, `validation` or `test`.
 
-        If a run reads only parts, its models are monitored against those, apart from `test`."""
+        If a run reads `train` and not the whole set, its models are monitored against that part, together with
+        `validation` if it reads that, too."""
         if not self.split_rule:
             raise InvalidError(f"{self.name} is not split; make a version with `store.training_set(..., split=...)`")
         if part not in _PARTS:

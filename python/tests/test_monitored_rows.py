@@ -66,7 +66,7 @@ def rows_on_page(store, model):
         (["train"], "failed", "`train`", TRAIN_ROWS),
         (["train", "test"], "failed", "`train`", TRAIN_ROWS),
         (["validation", "train", "test"], "failed", "`train` and `validation`", TRAIN_ROWS + VALIDATION_ROWS),
-        (["test"], "passed", "`test`", ALL_ROWS - TRAIN_ROWS - VALIDATION_ROWS),
+        (["test"], "passed", "all parts", ALL_ROWS),
         (["train", "whole"], "passed", "all parts", ALL_ROWS),
         (["sql", "train"], "passed", "all parts", ALL_ROWS),
     ],

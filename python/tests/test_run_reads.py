@@ -3,6 +3,7 @@
 import asyncio
 import datetime as dt
 import itertools
+import warnings
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -198,3 +199,25 @@ def test_rows_that_a_run_pushes_are_no_all_clear(shared, job, is_read_first):
         shared.push(job.mood, query.to_arrow() if is_read_first else query)
     predict(shared, job.mood)
     assert not shared.recall_predictions(job.load).all_clear
+
+
+def test_a_model_without_a_training_set_is_told_what_the_process_has_read(shared, job):
+    training = shared.training_set(LABELS, job.reviews)
+    training.to_arrow()
+    with shared.run("train", code="") as run:
+        with pytest.warns(lineate.DataWarning, match="has no training set") as said:
+            assert run.model(job.mood).datasets == []
+        assert f'`run.inputs("{training.node}", role="training")`' in str(said[0].message)
+        run.inputs(training.node, role="training")
+        with warnings.catch_warnings(action="error", category=lineate.DataWarning):
+            assert run.model(job.mood).datasets == [training.name]
+
+
+def test_a_model_of_other_inputs_needs_no_training_set(opened):
+    opened.apply(View("reviews", PRODUCT, {"score": "int64"}, event_time="at"), quiet=True)
+    with opened.run("train", code="") as run:
+        with pytest.warns(lineate.DataWarning, match="or monitored; read its rows inside the `with` block$"):
+            run.model("mood")
+        opened.history("reviews").to_arrow()
+        with warnings.catch_warnings(action="error", category=lineate.DataWarning):
+            run.model("mood")
