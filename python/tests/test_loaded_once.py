@@ -7,6 +7,7 @@ from pathlib import Path
 import lineate
 import loaded_before as before
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from loaded_before import FILES, TIME, write
 from program import Lineate, binary
@@ -150,3 +151,29 @@ def test_an_old_definition_warns_until_it_is_upgraded(old, caplog):
     assert "daily@v2" in str(old.plan(before.WITH_SHOP, upgrade=True))
     assert old.apply(before.WITH_SHOP, upgrade=True, yes=True).applied
     assert old.plan(before.WITH_SHOP).warnings == []
+
+
+@pytest.mark.parametrize("route", ["table", "stream", "query", "file", "command"])
+def test_a_load_without_rows_leaves_its_name_free(shared, tmp_path, route):
+    name, program = f"early_{route}", Lineate(tmp_path, ("--addr", shared.address))
+    define(shared, name)
+
+    def load(rows):
+        pq.write_table(rows, "day.parquet")
+        if route == "command":
+            return program.json("ingest", name, "day.parquet", "--once", "today")["rows"]
+        query = f"SELECT 1 AS id, now() AT TIME ZONE 'UTC' AS ts, value AS x FROM range({len(rows)})"
+        data = {"table": rows, "stream": rows.to_reader(), "query": shared.sql(query), "file": "day.parquet"}
+        return shared.ingest(name, data[route], once="today")
+
+    assert [load(rows) for rows in (table()[:0], table()[:0], table(), table()[:2], table()[:0])] == [0, 0, 3, 0, 0]
+    assert len(shared.history(name).to_arrow()) == 3
+
+
+def test_a_name_is_taken_if_one_file_has_rows(shared):
+    define(shared, "partly_early")
+    pq.write_table(table()[:0], "a.parquet")
+    pq.write_table(table(), "b.parquet")
+    assert shared.ingest("partly_early", ["a.parquet"], once="today") == 0
+    assert shared.ingest("partly_early", ["a.parquet", "b.parquet"], once="today") == 3
+    assert shared.ingest("partly_early", table(x=[4, 5, 6]), once="today") == 0

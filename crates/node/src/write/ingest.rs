@@ -84,7 +84,7 @@ struct Written<'a> {
     read: Vec<&'a Source>,
     /// The files of a mirror whose differences these rows are.
     compared: &'a [ComparedFile],
-    /// Whether some of the files were loaded before.
+    /// Whether some of the files may have been loaded before.
     again: bool,
     /// See [`Segments::is_first`].
     is_first: bool,
@@ -154,6 +154,9 @@ pub(crate) async fn ingest(
             written.extend(loading.write(receiver, &sources, &mut stopped).await?);
         }
         cancellation.check()?;
+        if sources.is_named {
+            leave_name_free_if_empty(&mut written)?;
+        }
         if !written.is_empty() {
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
             let is_new = written.first().is_some_and(|written| written.view == asked_for.view.id);
@@ -193,6 +196,25 @@ pub(crate) async fn ingest(
             }
         };
     }
+}
+
+/// A job can run before its data is ready. So a named load without rows is recorded without its name, and the repeated job loads its rows.
+///
+/// # Errors
+/// The load has no rows, and the store is below level 11, where the name is all that identifies the files.
+fn leave_name_free_if_empty(written: &mut [Written<'_>]) -> Result<()> {
+    if written.iter().flat_map(|written| &written.segments).any(|segment| segment.rows > 0) {
+        return Ok(());
+    }
+    for written in written {
+        if written.read.iter().any(|file| file.load_name == Some(file.identity)) {
+            let why = "the data has no rows, and would use up the name of `once`; load it when it has rows";
+            return Err(Error::Invalid(why.into()));
+        }
+        // Such a load stores no name, and is not refused if an earlier one had the same empty file.
+        written.again = true;
+    }
+    Ok(())
 }
 
 fn asked_for(receivers: &[Receiver]) -> Result<&Receiver> {
