@@ -3,12 +3,12 @@
 import asyncio
 import datetime as dt
 import re
-import urllib.request
 
 import lineate
 import pytest
 from lineate import Entity, Monitor, Service, View, aio
 from program import serving
+from shop import ask
 
 DAY = dt.timedelta(days=1)
 TODAY = dt.datetime.now(dt.UTC).replace(hour=0, minute=0, second=0, microsecond=0)
@@ -55,8 +55,7 @@ def monitored(store, model):
 
 
 def rows_on_page(store, model):
-    with urllib.request.urlopen(f"http://{store.address}/ui/node?name={model.node}") as page:
-        words = re.sub(r"<[^>]*>", " ", page.read().decode())
+    words = re.sub(r"<[^>]*>", " ", ask(store.address, f"/node?name={model.node}").text)
     return int(re.search(r"Training rows\s+([\d,]+)", words)[1].replace(",", ""))
 
 
