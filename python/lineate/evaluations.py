@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterable, Sequence
 from functools import cached_property
 from numbers import Integral
@@ -12,7 +13,7 @@ import pyarrow as pa
 
 from . import _html, _text, _wire
 from ._change import UPLOAD
-from ._client import Client
+from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress
 from ._queries import RowsSource
@@ -129,6 +130,7 @@ def evaluate(
     if not isinstance(test, str | TrainingSetFacts):
         raise unexpected(test, "a training set, or its name")
     content = _source(outputs)
+    _warn_if_reordered(outputs)
     request = _wire.EvaluateModelRequest(
         model=client.reference(model.removeprefix("model:")),
         test=test.removeprefix("dataset:") if isinstance(test, str) else test.name,
@@ -153,6 +155,24 @@ def evaluate(
         if (found.split, found.group) != (split, group or None):
             raise ServerTooOldError("the server has evaluated the outputs without their part and groups; upgrade it")
         return found
+
+
+def _warn_if_reordered(outputs: Any) -> None:
+    """`to_pandas` numbers the rows, and pandas keeps these numbers when it sorts or shuffles. An index with a name, with
+    other values or with repeated numbers says nothing about the order."""
+    pandas = sys.modules.get("pandas")
+    if not (pandas and isinstance(outputs, pandas.Series | pandas.DataFrame)):
+        return
+    index = outputs.index
+    if (
+        index.name is None
+        and index.inferred_type == "integer"
+        and index.is_unique
+        and not index.is_monotonic_increasing
+    ):
+        problem = "the index of the outputs is not in ascending order, but they are matched with the rows by position"
+        advice = "pass `outputs.sort_index()` if the rows were sorted or shuffled, and otherwise `outputs.to_numpy()`"
+        warn((), [f"{problem}; {advice}"])
 
 
 def _cutoffs(k: Any) -> list[int]:

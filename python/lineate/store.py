@@ -907,6 +907,7 @@ class Store:
 
         `outputs` has one for each row of the test set, in their order: a list, an array, a column of a data frame, or
         a table or file with only one column or with the column `output`. `label` is the column that they predict.
+        The index of pandas is not used, and a `DataWarning` says if it shows another order.
 
         `test` can be one part of a split, such as `training.split("test")`. `group` is the column that says which rows
         are ranked together. It adds `ndcg@k` and `recall@k` for each `k`, by default 10.
