@@ -55,7 +55,7 @@ def monitored(store, model):
 
 
 def rows_on_page(store, model):
-    words = re.sub(r"<[^>]*>", " ", ask(store.address, f"/node?name={model.node}").text)
+    words = re.sub(r"<[^>]*>", " ", ask(store.address, f"/node?name={model.node}").body)
     return int(re.search(r"Training rows\s+([\d,]+)", words)[1].replace(",", ""))
 
 
