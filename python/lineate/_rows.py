@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, Union
 
 import pyarrow as pa
 
-from . import _columns
+from . import _chunks, _columns
 from ._client import warn
 from ._frames import unreadable
 from ._upload import CHUNK_BYTES, BytesSource, Source
@@ -53,8 +53,10 @@ RowsLike = Union[
     "AsyncRows[Rows]",
     Mapping[str, Any],
     Sequence[Mapping[str, Any]],
+    Iterator[Any],
+    Sequence[ArrowStream],
 ]
-"""Rows in memory: a table, a dictionary of columns, one dictionary, or a list of them."""
+"""Rows in memory: a table, a dictionary of columns, one dictionary, a list of them, or tables in an iterator."""
 Path = str | os.PathLike[str]
 Data = RowsLike | Path | Sequence[Path]
 """Rows in memory, or files with them."""
@@ -66,6 +68,7 @@ IsBytes = Callable[[str, Sequence[str]], bool]
 
 BATCH_ROWS = 65_536
 """Rows of one Arrow message."""
+_EXPECTED = "a table of pandas, Polars or PyArrow, a list of dictionaries, or paths for a load or labels"
 _COMPRESSED = pa.ipc.IpcWriteOptions(compression="lz4")
 
 
@@ -265,7 +268,17 @@ def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchRea
         return pa.RecordBatchReader.from_stream(data)
     if isinstance(data, Mapping):
         return pa.table({name: _column(name, data, is_converted) for name in data})
-    raise unexpected(data, "a table of pandas, Polars or PyArrow, a list of dictionaries, or paths for a load or labels")
+    if isinstance(data, Iterator | list | tuple):
+        return _chunks.joined(_chunk(data, one, is_converted) for one in data)
+    raise unexpected(data, _EXPECTED)
+
+
+def _chunk(data: Any, chunk: Any, is_converted: IsConverted) -> pa.Table:
+    """One of the tables of an iterator or a list."""
+    if not (hasattr(type(chunk), "columns") or hasattr(chunk, "__arrow_c_stream__")):
+        raise unexpected(data, _EXPECTED)
+    table = _table(chunk, is_converted)
+    return _without_types_of_nulls(table if isinstance(table, pa.Table) else table.read_all(), is_converted)
 
 
 def _without_types_of_nulls(table: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:

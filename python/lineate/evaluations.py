@@ -158,8 +158,8 @@ def evaluate(
 
 
 def _warn_if_reordered(outputs: Any) -> None:
-    """`to_pandas` numbers the rows, and pandas keeps these numbers when it sorts or shuffles. An index with a name, with
-    other values or with repeated numbers says nothing about the order."""
+    """`to_pandas` numbers the rows, and pandas keeps these numbers when it sorts or shuffles. An index with a name,
+    with other values or with repeated numbers says nothing about the order."""
     pandas = sys.modules.get("pandas")
     if not (pandas and isinstance(outputs, pandas.Series | pandas.DataFrame)):
         return

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import re
 import shutil
@@ -47,6 +48,14 @@ class Rows(ABC):
     def to_arrow(self, *, columns: Sequence[str] | None = None) -> pa.Table:
         """All rows as a PyArrow table."""
         return self._table_of(self.batches(columns=columns), columns)
+
+    def __arrow_c_stream__(self, requested_schema: Any = None) -> Any:
+        """The rows as a stream, for any library that reads Arrow, such as DuckDB, Polars or a driver of ADBC."""
+        # Other libraries read in threads of their own. Here, a run sees the read, and an error keeps its type.
+        batches = self.batches()
+        first = list(itertools.islice(batches, 1))
+        reader = pa.RecordBatchReader.from_batches(self.schema, itertools.chain(first, batches))
+        return reader.__arrow_c_stream__(requested_schema)
 
     def _table_of(self, batches: Iterator[pa.RecordBatch], columns: Sequence[str] | None) -> pa.Table:
         chosen = checked_columns(self.schema, columns)

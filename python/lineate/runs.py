@@ -53,7 +53,7 @@ def active(store: Store) -> Run | None:
 
 @contextlib.contextmanager
 def pushing(store: Store, view: str) -> Iterator[None]:
-    """Tells the active run of a push: before it, since it can fail halfway, and after it, since it can read its rows."""
+    """Tells the active run of a push: before it, as it can fail halfway, and after it, as it can read its rows."""
     if run := active(store):
         run._pushes_to(view)
     yield

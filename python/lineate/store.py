@@ -349,8 +349,9 @@ class Store:
     ) -> Load:
         """Loads rows into a view as one atomic change, and returns the load, which is also their number.
 
-        `data` is a table of pandas, Polars, PyArrow, DuckDB or another library that exports Arrow; one dictionary or a
-        list of them; or paths of Parquet, CSV, JSON or Arrow files, of directories, or patterns such as `2024/**/*.csv`.
+        `data` is a table of pandas, Polars, PyArrow, DuckDB or another library that exports Arrow; an iterator or a
+        list of such tables; one dictionary or a list of them; or paths of Parquet, CSV, JSON or Arrow files, of
+        directories, or patterns such as `2024/**/*.csv`.
         `files` says how they are read, if their content and the view do not. Data that the view has
         already is skipped, unless `again` is set. Columns that are not in the view are left out, or refused if `strict`
         is set. `columns` says which column of the data a column of the view is in, and `name` what the lineage calls

@@ -76,6 +76,7 @@ READS = {
     "batch": lambda store, job: store.get_batch(job.reviews),
     "preview": lambda store, job: store.preview(LABELS, service=job.reviews),
     "profile": lambda store, job: store.profile(job.reviews),
+    "stream": lambda store, job: pa.table(store.history(job.reviews)),
     "thread": lambda store, job: in_thread(store.history(job.reviews).to_arrow),
 }
 
