@@ -197,8 +197,6 @@ class TrainingSet(TrainingSetFacts, Rows):
     Of these, `batches` copies only one part at a time.
     """
 
-    _part = _active_runs.ALL_PARTS
-
     def __init__(self, client: Client, message: Any) -> None:
         super().__init__(message)
         self._client = client
@@ -231,7 +229,7 @@ class TrainingSet(TrainingSetFacts, Rows):
         return self._downloaded()
 
     def _record_read(self) -> None:
-        _active_runs.record_read(self._client, [self.node], part=self._part)
+        _active_runs.record_read(self._client, [self.node], part=_active_runs.ALL_PARTS)
 
     def _downloaded(self) -> Path:
         if self._file is None or not self._file.exists():
@@ -355,6 +353,9 @@ class _Part(TrainingSet):
         super().__init__(whole._client, whole._message)
         self._whole = whole
         self._part = part
+
+    def _record_read(self) -> None:
+        _active_runs.record_read(self._client, [self.node], part=self._part)
 
     def _download(self, path: Path) -> None:
         if self._is_in_parts:
