@@ -177,3 +177,11 @@ def test_a_name_is_taken_if_one_file_has_rows(shared):
     assert shared.ingest("partly_early", ["a.parquet"], once="today") == 0
     assert shared.ingest("partly_early", ["a.parquet", "b.parquet"], once="today") == 3
     assert shared.ingest("partly_early", table(x=[4, 5, 6]), once="today") == 0
+
+
+def test_a_name_is_taken_if_all_rows_are_held(shared):
+    rules = [lineate.Rule("small", "x < 0", "hold")]
+    shared.apply(lineate.View("doubtful", THING, {"x": "int64"}, event_time="ts", rules=rules), quiet=True)
+    shared.ingest("doubtful", table()[:1], once="today")
+    with pytest.warns(lineate.DataWarning, match="has a load named `today` already"):
+        assert shared.ingest("doubtful", table(x=[-1, -2, -3]), once="today") == 0
