@@ -79,7 +79,7 @@ impl CreatedTimeRule {
 }
 
 /// How far the clocks of a zone are ahead of UTC at an instant.
-fn offset_us(zone: Zone, time_us: i64) -> Option<i64> {
+pub(crate) fn offset_us(zone: Zone, time_us: i64) -> Option<i64> {
     let time = DateTime::from_timestamp_micros(time_us)?.naive_utc();
     let offset = match zone {
         Zone::Offset(offset) => offset,

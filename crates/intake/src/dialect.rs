@@ -5,13 +5,14 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use chrono::{MappedLocalTime, NaiveDateTime, TimeZone};
+use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, TimeZone};
 use encoding_rs::Encoding;
 use lineate_types::{DateOrder, DecimalMark, FileOptions};
 
 use crate::{
     Error, NoticeKind, Notices, Result,
     conversion_error::excerpt,
+    created_times::offset_us,
     names::folded,
     spelled::{
         serial,
@@ -240,23 +241,57 @@ fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>, Option
     Ok((formats, zone, options.encoding.as_deref().map(encoding).transpose()?))
 }
 
-/// The microseconds since 1970 at which the clocks of a zone show a time, rounded down.
+/// The microseconds since 1970 at which the clocks of a zone show a time, rounded down. Data frames keep dates as midnights, so a midnight
+/// that the clocks skip is the start of its day.
 ///
 /// # Errors
-/// They show it twice or never.
+/// They show the time twice, or skip another time than midnight.
 pub(crate) fn instant(local: NaiveDateTime, zone: Zone) -> Parsed<i64> {
-    let found = match zone {
-        Zone::Offset(offset) => offset.from_local_datetime(&local).map(|time| time.timestamp_micros()),
-        Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
-    };
-    let happens = match found {
+    let happens = match instants(local, zone) {
         MappedLocalTime::Single(time) => return Ok(time),
+        MappedLocalTime::None if local.time() == NaiveTime::MIN => return start_of_day(local.date(), zone),
+        MappedLocalTime::Ambiguous(..) if local.time() == NaiveTime::MIN => {
+            "happens twice in its zone, because clocks are set back; if it stands for its day, make it a date, in pandas with \
+             `.dt.date`"
+        }
         MappedLocalTime::Ambiguous(..) => "happens twice in its zone, because clocks are set back",
         MappedLocalTime::None => "does not happen in its zone, because clocks are set forward",
     };
     Err(format!(
         "{local} {happens}; write it with its offset, or state an offset such as `--time-zone +01:00`"
     ))
+}
+
+/// The first microsecond of a day in a zone, also if its clocks show midnight twice or never.
+///
+/// # Errors
+/// The zone has skipped the whole day.
+pub(crate) fn start_of_day(date: NaiveDate, zone: Zone) -> Parsed<i64> {
+    const DAY_US: i64 = 86_400_000_000;
+    let midnight = date.and_time(NaiveTime::MIN);
+    if let Some(first) = instants(midnight, zone).earliest() {
+        return Ok(first);
+    }
+    // The day begins when the clocks are set forward. No offset is as long as a day, so bisection finds that instant.
+    let midnight_us = midnight.and_utc().timestamp_micros();
+    let since_midnight = |time: i64| time + offset_us(zone, time).unwrap_or_default() - midnight_us;
+    let (mut before, mut start) = (midnight_us - DAY_US, midnight_us + DAY_US);
+    while start - before > 1 {
+        let middle = before.midpoint(start);
+        if since_midnight(middle) < 0 { before = middle } else { start = middle }
+    }
+    match since_midnight(start) < DAY_US {
+        true => Ok(start),
+        false => Err(format!("{date} does not happen in its zone, which has skipped that day")),
+    }
+}
+
+/// The microseconds since 1970 at which the clocks of a zone show a time.
+fn instants(local: NaiveDateTime, zone: Zone) -> MappedLocalTime<i64> {
+    match zone {
+        Zone::Offset(offset) => offset.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+        Zone::Named(zone) => zone.from_local_datetime(&local).map(|time| time.timestamp_micros()),
+    }
 }
 
 /// A way in which data is read that differs from the plain one.

@@ -9,7 +9,7 @@ use arrow::{
         DataType as ArrowType, Int64Type, TimeUnit, TimestampMicrosecondType, TimestampNanosecondType,
     },
 };
-use chrono::DateTime;
+use chrono::{DateTime, NaiveTime};
 use lineate_types::DataType;
 
 use super::{
@@ -35,7 +35,7 @@ pub(super) fn timestamps(
     let is_naive =
         matches!(array.data_type(), ArrowType::Timestamp(_, None) | ArrowType::Date32 | ArrowType::Date64);
     if let Some(zone) = options.dialect.zone.filter(|_| is_naive) {
-        return in_zone(&in_utc(array, options)?, zone, options);
+        return in_zone(array, zone, options);
     }
     match array.data_type() {
         ArrowType::Timestamp(_, None) if !options.naive_times_are_utc => Err(ConversionError::wrong_type(
@@ -94,18 +94,23 @@ fn in_utc(instants: &ArrayRef, options: ConversionOptions<'_>) -> Result<ArrayRe
     Ok(Arc::new(times.as_primitive::<TimestampMicrosecondType>().clone().with_timezone("UTC")))
 }
 
-/// The times at which the clocks of a zone show what those of UTC show at these.
+/// Times without a zone, or dates, as times in a zone.
 fn in_zone(
     times: &ArrayRef,
     zone: Zone,
     options: ConversionOptions<'_>,
 ) -> Result<ArrayRef, ConversionError> {
+    let are_dates = matches!(times.data_type(), ArrowType::Date32 | ArrowType::Date64);
+    let times = in_utc(times, options)?;
     let mut instants = TimestampMicrosecondBuilder::with_capacity(times.len()).with_timezone("UTC");
     for (row, time) in times.as_primitive::<TimestampMicrosecondType>().iter().enumerate() {
         let instant = |time: i64| {
             let local = DateTime::from_timestamp_micros(time)
                 .ok_or_else(|| format!("{time}us is beyond the calendar"))?;
-            dialect::instant(local.naive_utc(), zone)
+            match are_dates && local.time() == NaiveTime::MIN {
+                true => dialect::start_of_day(local.date_naive(), zone),
+                false => dialect::instant(local.naive_utc(), zone),
+            }
         };
         instants
             .append_option(time.map(instant).transpose().map_err(|why| ConversionError::value(row, why))?);

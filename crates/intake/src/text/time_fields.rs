@@ -120,12 +120,14 @@ impl TextOptions {
     /// The microseconds since 1970.
     fn instant(&mut self, time: &Readings, text: &str) -> Parsed<i64> {
         let local = self.date_of(time, text)?.and_time(time.time.unwrap_or(NaiveTime::MIN));
+        let in_zone = |zone| match time.time {
+            Some(_) => dialect::instant(local, zone),
+            None => dialect::start_of_day(local.date(), zone),
+        };
         let instant = match (time.zone, self.dialect.zone) {
-            (Some(zone), Some(_)) => dialect::instant(local, zone)?,
-            (Some(zone), None) => self.zones.see(text, true).and_then(|()| dialect::instant(local, zone))?,
-            (None, Some(zone)) => {
-                self.change(Change::Zoned, text).and_then(|()| dialect::instant(local, zone))?
-            }
+            (Some(zone), Some(_)) => in_zone(zone)?,
+            (Some(zone), None) => self.zones.see(text, true).and_then(|()| in_zone(zone))?,
+            (None, Some(zone)) => self.change(Change::Zoned, text).and_then(|()| in_zone(zone))?,
             (None, None) if !self.naive_times_are_utc => {
                 return Err(format!(
                     "{} is not a time with an offset; {}",

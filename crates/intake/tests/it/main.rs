@@ -16,6 +16,7 @@ mod infer_progress;
 mod infer_times;
 mod keys;
 mod label_types;
+mod local_days;
 mod numbers;
 mod ordinary;
 mod packed_labels;
