@@ -68,11 +68,12 @@ impl Builder {
         Ok(true)
     }
 
-    /// Appends an array that is not JSON to lists or vectors: `{1,NULL}`, `[a b, c]` or `['a', None]`. Returns whether it is one.
+    /// Appends an array that is not JSON to lists or vectors: `{1,NULL}`, `[a b, c]`, `['a', None]`, or to vectors `[0.1 0.2]`.
+    /// Returns whether it is one.
     pub(super) fn push_array(&mut self, text: &str) -> Result<bool, ValueError> {
         let is_list = matches!(self.column, Column::List { .. } | Column::Vector { .. });
         let may_be = is_list && (text.starts_with('{') || value::check_json(text).is_err());
-        let Some(items) = may_be.then(|| items(text)).flatten() else { return Ok(false) };
+        let Some(mut items) = may_be.then(|| items(text)).flatten() else { return Ok(false) };
         self.options.change(Change::Arrays, text)?;
         let elements = match &mut self.column {
             Column::List { elements, lengths, .. } => {
@@ -81,6 +82,10 @@ impl Builder {
                 elements
             }
             Column::Vector { length, elements, nulls, .. } => {
+                // NumPy writes no commas. Only the length of a vector tells that from a number with spaces between its thousands.
+                if let [Some(only)] = items.as_slice() {
+                    items = only.split_ascii_whitespace().map(|number| Some(number.to_owned())).collect();
+                }
                 check_vector(&items, *length)?;
                 nulls.append_non_null();
                 elements
@@ -106,6 +111,9 @@ impl Builder {
 
 fn check_vector(items: &[Option<String>], length: u32) -> Parsed<()> {
     match items.len() {
+        _ if items.iter().flatten().any(|item| item == "...") => Err(
+            "NumPy has written `...` for the middle of the vector; save the table as Parquet, or convert the arrays with `.tolist()`".into(),
+        ),
         found if found != length as usize => Err(format!("expected {length} elements, found {found}")),
         _ if items.iter().any(|item| item.as_deref().is_none_or(str::is_empty)) => {
             Err("the elements of a vector must not be null".into())
