@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
 
-use super::{Catalog, authored, index::count_visit, watches::holds_rows_of};
+use super::{Catalog, authored, index::count_visit, renames::Swaps, watches::holds_rows_of};
 use crate::Error;
 
 /// A view whose newest version has another history once a plan is applied, so that its rows go elsewhere.
@@ -37,7 +37,8 @@ pub struct AlsoWritten {
 }
 
 /// Assigns the stored column of every feature, if a view shares the history of `base`. Existing and renamed features keep theirs. A new
-/// feature gets a column that no version of the history has ever used.
+/// feature gets a column that no version of the history has ever used. The features in `takeovers` get the column of their old name
+/// although `base` has the new one, too.
 ///
 /// # Errors
 /// The file has both the old and the new name of a renamed feature.
@@ -45,6 +46,7 @@ pub(super) fn keep_columns(
     catalog: &Catalog,
     base: &ViewDefinition,
     authored: &authored::View,
+    takeovers: &BTreeSet<&Name>,
     view: &mut ViewDefinition,
 ) -> Result<(), Error> {
     let versions = catalog.every_view_in(base.history);
@@ -53,12 +55,13 @@ pub(super) fn keep_columns(
         .chain(fixed_columns(base))
         .cloned()
         .collect();
+    let swaps = Swaps::of(authored);
     for (feature, authored) in view.features.iter_mut().zip(&authored.features) {
-        let known = base.feature(feature.name.as_str());
+        let known = base.feature(feature.name.as_str()).filter(|_| !takeovers.contains(&feature.name));
         let renamed = || base.feature(authored.was.as_ref()?.as_str());
         feature.column = match known.or_else(renamed) {
             Some((_, known)) => known.column.clone(),
-            None => free_column(&feature.name, &taken),
+            None => free_column(&swaps.first_column(&feature.name), &taken),
         };
         taken.insert(feature.column.clone());
     }
@@ -130,7 +133,7 @@ pub(super) fn with_rows_of(
         versions.filter(|other| other.history == history && other.features.len() == base.features.len());
     namings.find_map(|naming| {
         let mut reused = ViewDefinition { id, version, history, ..view.clone() };
-        keep_columns(catalog, naming, authored, &mut reused).ok()?;
+        keep_columns(catalog, naming, authored, &BTreeSet::new(), &mut reused).ok()?;
         reads_the_same_rows(base, &reused).then_some(reused)
     })
 }

@@ -10,6 +10,7 @@ mod history;
 mod index;
 mod on_demand;
 mod plan;
+mod renames;
 mod retention;
 mod retired;
 mod revised_queries;

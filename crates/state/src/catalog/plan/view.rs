@@ -13,7 +13,9 @@ use crate::{
     catalog::{
         Catalog, aggregates,
         authored::{self, CreatedTime},
-        history, retention,
+        history,
+        renames::{Swaps, Takeovers},
+        retention,
     },
 };
 
@@ -38,14 +40,28 @@ impl Planner<'_> {
             return Ok(());
         };
         (view.id, view.version, view.history) = (present.id, present.version, present.history);
-        history::keep_columns(&self.catalog, &present, authored, &mut view)?;
-        view = history::with_rows_of(&self.catalog, &present, authored, &view).unwrap_or(view);
+        let Takeovers { followed, blocked, repeated } = Takeovers::of(&self.catalog, &present, authored)?;
+        history::keep_columns(&self.catalog, &present, authored, &followed, &mut view)?;
+        // Earlier versions would give a feature the values of its name again, instead of those that it takes over.
+        let may_undo = followed.is_empty();
+        if may_undo {
+            view = history::with_rows_of(&self.catalog, &present, authored, &view).unwrap_or(view);
+        }
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         let late_rename = history::late_rename(&self.catalog, &present, authored);
         let is_same = self.is_unchanged(&present, &view);
         if is_same && late_rename.is_none() {
-            self.push_change(ChangeKind::Unchanged, "view", view.to_string(), vec![], vec![]);
+            self.push_change(
+                ChangeKind::Unchanged,
+                "view",
+                view.to_string(),
+                vec![],
+                Vec::from_iter(blocked),
+            );
             return Ok(());
+        }
+        if let Some(why) = blocked {
+            return Err(Error::Invalid(why));
         }
         let mut details = if is_same { Vec::new() } else { differences(&present, &view) };
         let shares_history = history::reads_the_same_rows(&present, &view);
@@ -53,12 +69,14 @@ impl Planner<'_> {
         view.version = present.version + 1;
         // A view that can keep its rows goes back to earlier ones only for the values of a feature that it once had.
         let is_wanted = |base: &ViewDefinition, reused: &ViewDefinition| match late_rename {
+            _ if !may_undo => false,
             _ if !shares_history => true,
             Some(rename) => rename.is_in(reused),
             None => history::restores_feature(base, &present, &view),
         };
         let earlier = history::earlier(&self.catalog, &present, authored, &view, is_wanted);
         let mut breaks = self.users_of(&present);
+        breaks.extend(repeated);
         if let Some(rename) = late_rename {
             match earlier.as_ref().is_some_and(|(_, reused)| rename.is_in(reused)) {
                 true => details.push(format!("{} -> {}", rename.was, rename.name)),
@@ -130,13 +148,15 @@ impl Planner<'_> {
         if authored.identity.is_none() || ttl.is_some() {
             retention::check(kept_for, ttl)?;
         }
+        let swaps = Swaps::of(authored);
         let mut features = Vec::with_capacity(authored.features.len());
         for feature in &authored.features {
             let data_type: DataType = feature
                 .data_type
                 .parse()
                 .map_err(|cause| Error::Invalid(format!("feature `{}`: {cause}", feature.name)))?;
-            features.push(Feature::new(feature.name.clone(), data_type));
+            let column = swaps.first_column(&feature.name);
+            features.push(Feature { column, ..Feature::new(feature.name.clone(), data_type) });
         }
         check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
         let mut sources = sources(authored, &entity.keys)?;

@@ -50,7 +50,10 @@ pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Str
             Some(_) => {}
         }
     }
-    let gone = old.features.iter().filter(|feature| new.feature(feature.name.as_str()).is_none());
+    let is_taken_over = |same_name: &Feature| renamed(same_name, &old.features).is_some();
+    let gone = old.features.iter().filter(|feature| {
+        new.feature(feature.name.as_str()).is_none_or(|(_, same_name)| is_taken_over(same_name))
+    });
     let gone = gone.filter(|feature| renamed(feature, &new.features).is_none());
     lines.extend(gone.map(|feature| format!("- {} {}", feature.name, feature.data_type)));
     if lines.is_empty() {
