@@ -14,6 +14,7 @@ use lineate_types::{DataType, Field, Name, limits};
 
 use super::{
     embeddings::Lists,
+    midnights::Midnights,
     names::stem,
     progress::{Pass, estimated_rows},
     texts::{self, Spellings, Text},
@@ -74,6 +75,11 @@ pub(super) struct Column {
     /// The first line of a text file in which it has no value.
     pub(super) first_gap: Option<String>,
     pub(super) lists: Lists,
+    pub(super) midnights: Midnights,
+    /// Rows in which it is true, or has a word or the number for that.
+    pub(super) trues: u64,
+    /// Its last value, if that is a word such as `Total`.
+    pub(super) total: Option<String>,
 }
 
 /// The type of a column.
@@ -105,7 +111,18 @@ impl Column {
             doubt: None,
             first_gap: None,
             lists: Lists::default(),
+            midnights: Midnights::default(),
+            trues: 0,
+            total: None,
         }
+    }
+
+    /// Keeps it out of the view, also as a key or a time.
+    pub(super) fn leave_out(&mut self, why: &str) {
+        self.found = Found::LeftOut(why.into());
+        self.is_epoch = false;
+        self.digit_dates = DigitDates::default();
+        self.is_foreign_date = false;
     }
 
     /// Adds what another file has in a column of the same name.
@@ -126,6 +143,9 @@ impl Column {
         self.is_time_of_day = all(self.is_time_of_day, other.is_time_of_day);
         self.digit_dates.add(other.digit_dates);
         self.lists.add(other.lists);
+        self.midnights.add(other.midnights);
+        self.trues += other.trues;
+        self.total = self.total.take().or(other.total);
         self.values += other.values;
         self.nulls += other.nulls;
         self.has_naive_times |= other.has_naive_times;
@@ -366,7 +386,14 @@ fn of_typed(
                     }
                     false => {
                         let Column {
-                            digit_dates, is_foreign_date, is_time_of_day, not_a_number, doubt, ..
+                            digit_dates,
+                            is_foreign_date,
+                            is_time_of_day,
+                            not_a_number,
+                            doubt,
+                            trues,
+                            total,
+                            ..
                         } = read;
                         Column {
                             digit_dates,
@@ -374,6 +401,8 @@ fn of_typed(
                             is_time_of_day,
                             not_a_number,
                             doubt,
+                            trues,
+                            total,
                             ..column.clone()
                         }
                     }
@@ -402,6 +431,7 @@ fn look_at_array(
     column.nulls += nulls;
     column.values += array.len() as u64 - nulls;
     column.lists.see_array(&array);
+    column.midnights.see_array(&array);
     if array.data_type().is_string() {
         let strings = cast(&array, &ArrowType::LargeUtf8)?;
         for string in strings.as_string::<i64>().iter().flatten() {
@@ -415,10 +445,13 @@ fn look_at_array(
         for number in numbers.as_primitive::<Int64Type>().iter().flatten() {
             column.is_epoch = column.is_epoch && EpochUnit::of(i128::from(number) * 1_000_000).is_some();
             column.digit_dates.see(Some(number));
+            column.trues += u64::from(number == 1);
             if !dialect.stated.time_formats.is_empty() {
                 text.see(Cell::Field { text: &number.to_string(), is_quoted: false }, dialect);
             }
         }
+    } else if let Some(booleans) = array.as_boolean_opt() {
+        column.trues += booleans.true_count() as u64;
     } else if let Some(decimals) = array.as_primitive_opt::<Decimal128Type>() {
         column.is_short &= decimals.iter().flatten().all(|digits| i64::try_from(digits).is_ok());
     } else if let Some(numbers) = array.as_primitive_opt::<Float64Type>() {

@@ -2,12 +2,15 @@
 //!
 //! The first pass over the data finds types (`columns`). The second reads it as rows of a view whose keys are all columns
 //! that could be one, and counts how often they occur (`rows`). Names and counts decide which of them are keys (`keys`), and
-//! whether the rows are raw events (`events`). Only the first rows of each file are read, and fewer if there are many files.
+//! whether the rows are raw events (`events`) or versions (`history`).
+//! Only the first rows of each file are read, and fewer if there are many files.
 
 mod columns;
 mod embeddings;
 mod events;
+mod history;
 mod keys;
+mod midnights;
 mod names;
 mod progress;
 mod roles;
@@ -22,13 +25,13 @@ use crate::{
     Error, ForeignFile, Result,
     date_and_time::DateAndTime,
     dialect::Dialect,
-    digit_dates::DigitDates,
     partitions::Partition,
     survey::{Load, Matched, Survey},
     text::with_footer_advice,
 };
 use columns::{Column, Columns, Found};
 use events::Identity;
+use history::History;
 pub use names::{is_point_in_time, stem};
 pub use progress::InferProgress;
 use progress::Pass;
@@ -60,7 +63,7 @@ pub struct Inferred {
     pub may_be_local: bool,
     /// The period that begins at each event time. `None` if there is none, or if rows say when they were known.
     pub period: Option<Period>,
-    /// The proposed time to live; `None` if no key has two rows.
+    /// The proposed time to live; `None` if no key has two rows, and for a history table.
     pub ttl: Option<InferredTtl>,
     /// Rows that were read.
     pub rows: u64,
@@ -80,6 +83,12 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// What tells the rows apart, if they are raw events.
     pub identity: Option<InferredIdentity>,
+    /// Whether the rows are versions, each of which is valid until the next one. Internal.
+    #[doc(hidden)]
+    pub is_history: bool,
+    /// Whether the event times begin local days, although the options have no zone. Internal.
+    #[doc(hidden)]
+    pub lacks_zone_of_days: bool,
 }
 
 /// What tells apart the events with the same keys and time.
@@ -259,10 +268,7 @@ fn infer_partitioned(
             )));
         }
         if let Some(column) = columns.get_mut(at) {
-            column.found = Found::LeftOut(LABEL.into());
-            column.is_epoch = false;
-            column.digit_dates = DigitDates::default();
-            column.is_foreign_date = false;
+            column.leave_out(LABEL);
         }
     }
     let sources: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
@@ -270,10 +276,19 @@ fn infer_partitioned(
     if let Some(time) = both.and_then(|both| columns.get_mut(both.time?)) {
         (time.found, time.is_foreign_date) = (Found::LeftOut(TIME_OF_DAY.into()), false);
     }
-    let count = |candidates: &roles::Candidates| {
+    let count_in = |columns: &[Column], candidates: &roles::Candidates| {
         let mut keys = Pass::new("finding keys", files.len(), most_rows, on_progress);
-        rows::count((files, &options), &columns, &names, candidates, most_rows, &mut keys)
+        rows::count((files, &options), columns, &names, candidates, most_rows, &mut keys)
     };
+    let has_keys = lacking != Lacking::Keys;
+    let history = match lacking {
+        Lacking::Times => None,
+        _ => History::find(&columns, known, has_keys, |candidates| count_in(&columns, candidates)),
+    };
+    if let Some(history) = &history {
+        history.leave_out(&mut columns);
+    }
+    let count = |candidates: &roles::Candidates| count_in(&columns, candidates);
     // The time can be in the name of a directory that is not a column yet.
     let is_complete = files.iter().flat_map(Partition::all_of).all(|part| partitions.contains(&part.name));
     let timeless = match lacking {
@@ -286,7 +301,8 @@ fn infer_partitioned(
     let (counted, chosen) = if let Some(found) = timeless {
         found
     } else {
-        let candidates = roles::candidates(&columns, known, lacking != Lacking::Keys)?;
+        let start = history.as_ref().map(|history| history.start);
+        let candidates = roles::candidates(&columns, known, has_keys, start)?;
         if known.event_time.is_none()
             && dialect.stated.date_and_time.is_none()
             && let Some((date, time)) =
@@ -305,7 +321,7 @@ fn infer_partitioned(
         (counted, chosen)
     };
     let gaps = counted.gaps(&chosen.keys);
-    let ttl = rows::time_to_live(&gaps);
+    let ttl = rows::time_to_live(&gaps).filter(|_| history.is_none());
     let entities = counted.complete_keys(&chosen.keys);
     let identity = chosen.identity.as_ref().map(|identity| match identity {
         Identity::Columns(ids) => {
@@ -352,8 +368,18 @@ fn infer_partitioned(
         let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
         Some(format!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name)))
     });
-    let findings =
-        Findings { options, warnings: spellings.warnings.into_iter().chain(doubts).collect(), identity };
+    let about_time = match &history {
+        Some(history) => history.warning(&columns),
+        None => roles::other_times(&columns, &chosen).filter(|_| known.event_time.is_none()),
+    };
+    let total_row = roles::total_row(&columns, &chosen).filter(|_| !counted.is_partial);
+    let findings = Findings {
+        lacks_zone_of_days: options.time_zone.is_none() && counted.have_local_days(),
+        options,
+        warnings: spellings.warnings.into_iter().chain(doubts).chain(about_time).chain(total_row).collect(),
+        identity,
+        is_history: history.is_some(),
+    };
     let inferred = Inferred {
         has_naive_times: times.any(|(column, _)| column.has_naive_times),
         may_be_local: is_naive && counted.have_time_of_day(),

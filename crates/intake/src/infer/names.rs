@@ -40,6 +40,30 @@ const LIFE: [&str; 16] = [
     "expiration",
     "deleted",
 ];
+/// Words for the time at which an entity began. Its events come later.
+const ORIGINS: [&str; 11] = [
+    "signup",
+    "registered",
+    "registration",
+    "joined",
+    "birth",
+    "born",
+    "first",
+    "launch",
+    "launched",
+    "release",
+    "released",
+];
+/// Short words for a date. They are also names of numbers, so they only count for columns that have times.
+const SHORT_DATES: [&str; 2] = ["dt", "ds"];
+/// Words for the start and the end of a period.
+const STARTS: [&str; 6] = ["from", "start", "begin", "since", "effective", "eff"];
+const ENDS: [&str; 8] = ["to", "end", "until", "thru", "through", "expiry", "expiration", "exp"];
+/// Words that say that a period is the one in which a row was valid.
+const VALIDITY: [&str; 10] =
+    ["valid", "validity", "effective", "eff", "dbt", "scd", "row", "record", "version", "sys"];
+/// Words that say that a column is true or false.
+const FLAGS: [&str; 6] = ["is", "flag", "flg", "ind", "indicator", "yn"];
 /// Words that say that a number is a point in time.
 const INSTANTS: [&str; 9] = ["timestamp", "datetime", "date", "ts", "at", "event", "epoch", "unix", "utc"];
 /// Words that say that a number is a length of time.
@@ -133,6 +157,48 @@ pub(super) fn time_score(name: &str) -> usize {
     best.map_or(0, |position| {
         1 + TIMES.len() - position + usize::from(words.iter().any(|word| word == "event")) * 10
     })
+}
+
+/// Like [`time_score`], for a column that has times. A short word for a date counts like the worst other word.
+pub(super) fn score_of_times(name: &str) -> usize {
+    match time_score(name) {
+        0 if has_any(name, &SHORT_DATES) => time_score("at"),
+        score => score,
+    }
+}
+
+/// Whether a name is that of the time at which an entity began.
+pub(super) fn is_origin(name: &str) -> bool {
+    has_any(name, &ORIGINS)
+}
+
+/// Whether a name can be that of the end of a period.
+pub(super) fn is_end(name: &str) -> bool {
+    has_any(name, &ENDS)
+}
+
+/// Whether a name is that of the start of the period with this end, as `plan_start` is for `plan_end_date`.
+pub(super) fn is_start_of(start: &str, end: &str) -> bool {
+    has_any(start, &STARTS) && !is_end(start) && subject_of_period(start) == subject_of_period(end)
+}
+
+/// Whether the name of a start or an end says that it is about the row itself: `valid_to`, but not `card_valid_to` or `end_date`.
+pub(super) fn is_validity(name: &str) -> bool {
+    has_any(name, &VALIDITY) && subject_of_period(name).is_empty()
+}
+
+fn subject_of_period(name: &str) -> Vec<String> {
+    let general: [&[&str]; 5] = [&STARTS, &ENDS, &VALIDITY, &TIMES, &SHORT_DATES];
+    words(name).into_iter().filter(|word| !general.iter().any(|list| list.contains(&word.as_str()))).collect()
+}
+
+/// Whether a name says only that a row is the current one: `is_current`, but not `is_current_smoker` or `current_version`.
+pub(super) fn is_current_flag(name: &str) -> bool {
+    let mut rest = words(name);
+    rest.retain(|word| !FLAGS.contains(&word.as_str()) && !VALIDITY.contains(&word.as_str()));
+    let is_current =
+        matches!(rest.as_slice(), [word] if matches!(word.as_str(), "current" | "curr" | "latest"));
+    is_current && (has_any(name, &FLAGS) || !has_word(name, "version"))
 }
 
 /// Whether a name leaves no doubt that it is that of the event time.

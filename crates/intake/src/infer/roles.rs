@@ -33,6 +33,8 @@ pub(super) struct Candidates {
     /// `None` for a table without times.
     pub(super) event_time: Option<usize>,
     pub(super) created_time: Option<usize>,
+    /// A further column of times to read: the end of a row, if the table may be a history.
+    pub(super) end: Option<usize>,
 }
 
 impl Candidates {
@@ -52,14 +54,20 @@ pub(super) struct Chosen {
     pub(super) identity: Option<Identity>,
 }
 
-/// Finds the event time by types and names, and every column that may be a key.
-pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> Result<Candidates> {
+/// Finds the event time by types and names, and every column that may be a key. In a history table, the event time is its `start`.
+pub(super) fn candidates(
+    columns: &[Column],
+    known: &Known,
+    has_keys: bool,
+    start: Option<usize>,
+) -> Result<Candidates> {
     columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
     let times = || columns.iter().enumerate().filter(|(_, column)| has_times(column) && !column.is_index);
-    let event_time = match &known.event_time {
-        Some(name) => position(columns, name)?,
-        None if !has_keys => event_time(columns)?,
-        None => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
+    let event_time = match (&known.event_time, start) {
+        (Some(name), _) => position(columns, name)?,
+        (None, Some(start)) => start,
+        (None, None) if !has_keys => event_time(columns)?,
+        (None, None) => event_time(columns).map_err(|error| with_key_advice(error, columns, known))?,
     };
     let other_time = |has_name: fn(&str) -> bool| {
         times().find(|(at, column)| *at != event_time && has_name(&column.name)).map(|(at, _)| at)
@@ -78,7 +86,7 @@ pub(super) fn candidates(columns: &[Column], known: &Known, has_keys: bool) -> R
     if keys.is_empty() && has_keys {
         return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
     }
-    Ok(Candidates { keys, ids, event_time: Some(event_time), created_time })
+    Ok(Candidates { keys, ids, event_time: Some(event_time), created_time, end: None })
 }
 
 /// Whether a column may say when its row happened.
@@ -111,7 +119,7 @@ pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<O
     if keys.is_empty() {
         return Ok(None);
     }
-    Ok(Some(Candidates { keys, ids: Vec::new(), event_time: None, created_time: None }))
+    Ok(Some(Candidates { keys, ids: Vec::new(), event_time: None, created_time: None, end: None }))
 }
 
 /// Asks for the key of a table without times, given a column whose values are distinct.
@@ -142,7 +150,19 @@ pub(super) fn date_and_time(columns: &[Column], date: usize) -> Option<(&str, &s
 
 /// Chooses the event time by its name. A column that cannot be read as times is never passed over for one with a worse name.
 fn event_time(columns: &[Column]) -> Result<usize> {
-    let score = |column: &Column| names::time_score(&column.name);
+    let score = |column: &Column| match has_real_times(column) {
+        true => names::score_of_times(&column.name),
+        false => names::time_score(&column.name),
+    };
+    // A launch or a signup is before the events of its entity. Any other time with a name of its own is a better guess.
+    let is_named_event = |column: &Column| {
+        score(column) > 0 && !names::is_origin(&column.name) && !names::is_other_time(&column.name)
+    };
+    let has_named_event =
+        columns.iter().any(|column| has_real_times(column) && column.nulls == 0 && is_named_event(column));
+    let is_too_early = |column: &Column| {
+        has_named_event && names::is_origin(&column.name) && !names::has_word(&column.name, "event")
+    };
     let usable = || columns.iter().enumerate().filter(|(_, column)| !column.is_index);
     // Numbers are only guessed to be times. So they give way to real times that can be the event's, unless their name says more.
     let gives_way = |number: &Column| {
@@ -159,11 +179,15 @@ fn event_time(columns: &[Column]) -> Result<usize> {
         };
         !has_real_times(number) && usable().any(|(_, real)| is_preferred(real))
     };
-    // Of equal names, real times, and then the first column.
+    // Of equal scores, real times, then a word for times rather than a short one, and then the first column.
     let best = |is_wanted: fn(&Column) -> bool| {
-        let wanted =
-            usable().filter(|(_, column)| has_times(column) && is_wanted(column) && !gives_way(column));
-        wanted.max_by_key(|(at, column)| (score(column), has_real_times(column), Reverse(*at)))
+        let wanted = usable().filter(|(_, column)| {
+            has_times(column) && is_wanted(column) && !gives_way(column) && !is_too_early(column)
+        });
+        wanted.max_by_key(|(at, column)| {
+            let name_score = names::time_score(&column.name);
+            (score(column), has_real_times(column), name_score, Reverse(*at))
+        })
     };
     let complete = best(|column| column.nulls == 0);
     if let Some((_, with_gaps)) = best(Column::has_gaps)
@@ -206,12 +230,55 @@ fn event_time(columns: &[Column]) -> Result<usize> {
     Ok(at)
 }
 
+/// Names the other columns that could be the event time, if the name of the chosen one leaves doubt.
+pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<String> {
+    const MOST_NAMED: usize = 5;
+    let Column { name, .. } = columns.get(chosen.event_time?)?;
+    let is_side_time = |name: &str| names::is_other_time(name) || names::is_birth(name);
+    let could_be = |(at, column): &(usize, &Column)| {
+        has_times(column)
+            && column.nulls == 0
+            && !column.is_index
+            && ![chosen.event_time, chosen.created_time].contains(&Some(*at))
+            && !names::is_birth(&column.name)
+            && (has_real_times(column) || !names::suggests_length(&column.name))
+            && (is_side_time(name) || names::is_origin(name) || !is_side_time(&column.name))
+            // The day of the same time says nothing else.
+            && !(column.is_type(&DataType::Date) && names::have_one_subject(name, &column.name))
+    };
+    let others = columns.iter().enumerate().filter(could_be).take(MOST_NAMED);
+    let others: Vec<String> = others.map(|(_, column)| format!("`{}`", column.name)).collect();
+    (!others.is_empty() && !names::is_event_time(name)).then(|| {
+        format!(
+            "`{name}` is taken as the event time, but it could also be {}; labels see all values of a row from that time on, so \
+             name the right column with --time",
+            others.join(" or ")
+        )
+    })
+}
+
+/// Warns if the last row of a table without times seems to be the total of the others.
+pub(super) fn total_row(columns: &[Column], chosen: &Chosen) -> Option<String> {
+    let keys = || chosen.keys.iter().filter_map(|at| columns.get(*at));
+    // A total without a key has its word in another column.
+    let others = columns.iter().filter(|_| keys().any(|key| key.nulls > 0));
+    let (name, total) =
+        keys().chain(others).find_map(|column| Some((&column.name, column.total.as_ref()?)))?;
+    chosen.event_time.is_none().then(|| {
+        format!(
+            "the last row has `{total}` in `{name}`; if it sums up the others, remove it, or say `--skip-footer 1` for a CSV file \
+             or a workbook"
+        )
+    })
+}
+
 fn has_times(column: &Column) -> bool {
     has_real_times(column)
         || column.is_epoch && column.digit_dates.example().is_none() && names::time_score(&column.name) > 0
 }
 
-fn has_real_times(column: &Column) -> bool {
+/// Whether a column has timestamps or dates, as opposed to numbers that may be times.
+pub(super) fn has_real_times(column: &Column) -> bool {
     column.is_type(&DataType::Timestamp) || column.is_type(&DataType::Date)
 }
 
@@ -252,7 +319,7 @@ pub(super) fn choose(
     counted: &Counted,
     known: &Known,
 ) -> Result<Chosen> {
-    let Candidates { keys, ids, event_time, created_time } = candidates.clone();
+    let Candidates { keys, ids, event_time, created_time, .. } = candidates.clone();
     if known.event_time.is_none()
         && counted.period().is_some()
         && let (Some(day), Some(rest)) = (event_time.and_then(|at| columns.get(at)), time_of_day(columns))

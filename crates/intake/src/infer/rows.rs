@@ -19,10 +19,11 @@ use super::{
     InferredTtl,
     columns::{Column, Found},
     key_type,
+    midnights::Midnights,
     progress::{Pass, estimated_rows},
     roles::Candidates,
 };
-use crate::{Error, ForeignFile, Intake, Result, survey::Load};
+use crate::{Error, ForeignFile, Intake, Result, spelled::times::zone_of, survey::Load};
 
 const MINUTE: i64 = 60_000_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -60,6 +61,10 @@ pub(super) struct Counted {
     /// By column: the value in each row, if they are whole numbers.
     numbers: BTreeMap<usize, Vec<i64>>,
     times: Vec<i64>,
+    /// The end of each row, if it was read.
+    ends: Vec<Option<i64>>,
+    /// On which clocks the event times begin days.
+    midnights: Midnights,
     pub(super) is_partial: bool,
     /// Whether every created time is at or after the event time.
     pub(super) is_created_later: bool,
@@ -105,6 +110,9 @@ pub(super) fn count(
                 counted.is_created_later &=
                     times.iter().zip(created).all(|(time, created)| created.is_none() || created >= time);
             }
+            if let Some(ends) = keys.get(positions.len()) {
+                counted.ends.extend(ends.as_primitive::<TimestampMicrosecondType>());
+            }
             counted.times.extend(times.into_iter().flat_map(|times| times.values().iter().copied()));
             if counted.rows() - before >= most_rows {
                 counted.is_partial = true;
@@ -112,6 +120,12 @@ pub(super) fn count(
             }
         }
         pass.end_file();
+    }
+    if let Some(column) = candidates.event_time.and_then(|at| columns.get(at)) {
+        counted.midnights = column.midnights.clone();
+    }
+    if let Some(zone) = options.time_zone.as_deref().and_then(zone_of) {
+        counted.times.iter().for_each(|time| counted.midnights.see(*time, zone));
     }
     Ok(counted)
 }
@@ -142,7 +156,8 @@ fn view(
     let candidate = |(at, key_type): (&usize, &KeyType)| Ok(Feature::new(name(*at)?, key_type.data_type()));
     let (event_time, created_time) = (candidates.event_time, candidates.created_time);
     let positions = candidates.counted();
-    let used = positions.iter().copied().chain(event_time).chain(created_time);
+    let used = positions.iter().copied().chain(event_time).chain(created_time).chain(candidates.end);
+    let end = candidates.end.map(|at| Ok(Feature::new(name(at)?, DataType::Timestamp)));
     let fixed = |text: &str| Name::new(text).map_err(|cause| Error::Invalid(cause.to_string()));
     let mut sources = used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<BTreeMap<_, _>>>()?;
     let event_time = match event_time {
@@ -167,7 +182,7 @@ fn view(
         files: None,
         naive_times_are_utc: true,
         sources: Some(sources),
-        features: positions.iter().zip(key_types).map(candidate).collect::<Result<_>>()?,
+        features: positions.iter().zip(key_types).map(candidate).chain(end).collect::<Result<_>>()?,
         revision: lineate_types::Revision::FIRST,
     })
 }
@@ -225,15 +240,22 @@ impl Counted {
         !is_counter && values / VALUES_PER_ROW < rows
     }
 
-    /// Whether event times have a time of day. Otherwise all of them are midnights, as dates are.
+    /// Whether event times have a time of day. Otherwise all of them begin a day in the zone of the data, as dates do.
     pub(super) fn have_time_of_day(&self) -> bool {
-        self.times.iter().any(|time| time.rem_euclid(DAY) != 0)
+        self.times.iter().any(|time| self.midnights.day_at(*time).is_none())
     }
 
-    /// The period that begins at each event time, if all of them are midnights and not only one.
+    /// Whether all event times begin a day, but not that of UTC.
+    pub(super) fn have_local_days(&self) -> bool {
+        !self.have_time_of_day() && self.times.iter().any(|time| time % DAY != 0)
+    }
+
+    /// The period that begins at each event time, if all of them begin a day and are not all the same.
     pub(super) fn period(&self) -> Option<Period> {
         let mut finder = PeriodFinder::default();
-        self.times.iter().for_each(|time| finder.see(TimestampUs(*time)));
+        for time in &self.times {
+            finder.see(self.midnights.day_at(*time)?);
+        }
         finder.period().filter(|_| self.times.iter().min() != self.times.iter().max())
     }
 
@@ -246,6 +268,18 @@ impl Counted {
         let mut gaps: Vec<i64> = pairs.map(|((_, from), (_, to))| to.saturating_sub(*from)).collect();
         gaps.sort_unstable();
         gaps
+    }
+
+    /// For each row, its end, and the event time of the next row of its key.
+    pub(super) fn ends_and_next_starts(&self, keys: &[usize]) -> Vec<(Option<i64>, Option<i64>)> {
+        let ends = self.ends.iter().copied().chain(std::iter::repeat(None));
+        let mut rows: Vec<_> = self.combined(keys).zip(&self.times).zip(ends).collect();
+        rows.sort_unstable_by_key(|((key, time), end)| (*key, **time, end.unwrap_or(i64::MAX)));
+        let with_next = rows.iter().enumerate().map(|(row, ((key, _), end))| {
+            let next = rows.get(row + 1).filter(|((next_key, _), _)| next_key == key);
+            (*end, next.map(|((_, time), _)| **time))
+        });
+        with_next.collect()
     }
 
     /// The hashes of the values in these columns.

@@ -5,6 +5,7 @@ use lineate_types::{DataType, FileOptions};
 use super::{
     columns::{Column, Found, KEY_TEXT_BYTES, check_count},
     embeddings::Lists,
+    midnights::Midnights,
     progress::Pass,
 };
 use crate::{
@@ -14,7 +15,7 @@ use crate::{
     names::is_row_index,
     spelled,
     survey::{Shown, Survey},
-    text::{Cell, Cells, Context, Doubt, Place, TextGuess, are_names},
+    text::{Cell, Cells, Context, Doubt, Place, TextGuess, are_names, is_total},
 };
 
 /// What the texts of a column have shown.
@@ -29,6 +30,11 @@ pub(super) struct Text {
     /// What separates the fields of its last CSV file.
     separator: Option<u8>,
     lists: Lists,
+    midnights: Midnights,
+    /// How many values are words for true.
+    trues: u64,
+    /// The last value, if it is short text.
+    last: String,
 }
 
 /// What the files have in common, for the definition.
@@ -62,6 +68,9 @@ impl Text {
             first_gap: None,
             separator: None,
             lists: Lists::default(),
+            midnights: Midnights::default(),
+            trues: 0,
+            last: String::new(),
         }
     }
 
@@ -77,6 +86,17 @@ impl Text {
         };
         if has_value || is_word {
             self.lists.see_cell(cell);
+        }
+        if has_value {
+            let text = match cell {
+                Cell::Field { text, .. } | Cell::Number(text) => text.trim(),
+                Cell::Json(raw) => raw.get().trim_matches('"'),
+            };
+            self.midnights.see_text(text, dialect);
+            self.trues +=
+                u64::from(["true", "t", "yes", "y", "1"].iter().any(|word| text.eq_ignore_ascii_case(word)));
+            self.last.clear();
+            self.last.push_str(if text.len() <= KEY_TEXT_BYTES { text } else { "" });
         }
         has_value
     }
@@ -101,7 +121,8 @@ impl Text {
         found: &mut Spellings,
     ) -> Result<Column> {
         self.guess.types.settle(survey, name, self.separator);
-        let Self { guess, values, repeated_words, first_gap, separator, lists } = self;
+        let Self { guess, values, repeated_words, first_gap, separator, lists, midnights, trues, last } =
+            self;
         let mut column = Column::new(name);
         column.found = guess.data_type().map_or(Found::NoValues, Found::Type);
         let context =
@@ -114,6 +135,9 @@ impl Text {
         column.values = values + if is_text { guess.types.null_words() + repeated_words } else { 0 };
         column.first_gap = first_gap;
         column.lists = lists;
+        column.midnights = midnights;
+        column.trues = trues;
+        column.total = Some(last).filter(|last| is_total(last));
         column.is_short = guess.longest() <= KEY_TEXT_BYTES;
         column.digit_dates = guess.digit_dates();
         column.has_naive_times = guess.has_naive_times() && dialect.zone.is_none();

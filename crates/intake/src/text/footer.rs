@@ -95,6 +95,12 @@ fn footer_advice(file: &ForeignFile, dialect: &Dialect, last_line: u64) -> Optio
     Some(format!("if the table ends before the total or note in line {first}, say `{OPTION} {rows}`"))
 }
 
+/// Whether a text has only words for a total, as `Grand Total:` does and `Total Recall` does not.
+pub(crate) fn is_total(text: &str) -> bool {
+    let mut words = text.trim_end_matches(':').split_whitespace().peekable();
+    words.peek().is_some() && words.all(|word| TOTALS.contains(&word.to_lowercase().as_str()))
+}
+
 /// Whether a row that is not empty has a word for a total, only a few numbers, or only a sentence. It has no time.
 fn is_footer(fields: &[&str], width: usize) -> bool {
     let filled: Vec<&str> = fields.iter().copied().filter(|field| !field.is_empty()).collect();

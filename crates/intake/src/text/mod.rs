@@ -38,7 +38,7 @@ mod western;
 
 pub(super) use builder::Builder;
 pub(super) use cells::{Cell, Cells};
-pub(super) use footer::with_footer_advice;
+pub(super) use footer::{is_total, with_footer_advice};
 pub(super) use guess::TextGuess;
 pub(super) use layout::{Layout, are_names};
 use lines::Lines;

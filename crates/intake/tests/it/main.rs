@@ -13,6 +13,7 @@ mod fuzz;
 mod hostile;
 mod infer_events;
 mod infer_progress;
+mod infer_tables;
 mod infer_times;
 mod keys;
 mod label_types;

@@ -92,8 +92,8 @@ pub(crate) async fn run(
         infer(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });
     let (inferred, findings) = reading.await??;
-    let (options, identity) = (findings.options, findings.identity);
-    let definition = Definition { project, view, inferred, identity, options, files: names };
+    let (options, identity, is_history) = (findings.options, findings.identity, findings.is_history);
+    let definition = Definition { project, view, inferred, identity, is_history, options, files: names };
     output.report(&definition)?;
     for column in &definition.inferred.columns {
         if let Some(why) = column.why_missing() {
@@ -104,11 +104,15 @@ pub(crate) async fn run(
         failure::warn(&warning, output.format());
     }
     if let Some((period, created_time)) = definition.known_late() {
+        let zone = match findings.lacks_zone_of_days {
+            true => "; these are local days, so also name their zone, as in `--time-zone Europe/Berlin`",
+            false => "",
+        };
         // Also warn, because the comments are not seen if the output is piped.
         failure::warn(
             &format!(
                 "each event time begins a {period}: if a row has values of the whole {period}, such as its total, they are known at \
-                 its end; add `created_time: {created_time}` to the view, or training sets get them too early"
+                 its end; add `created_time: {created_time}` to the view, or training sets get them too early{zone}"
             ),
             output.format(),
         );
@@ -164,6 +168,8 @@ struct Definition {
     view: Name,
     inferred: Inferred,
     identity: Option<InferredIdentity>,
+    /// Whether the rows are versions, each of which is valid until the next one.
+    is_history: bool,
     /// How the files were read.
     options: FileOptions,
     files: Vec<String>,
@@ -230,7 +236,7 @@ impl Definition {
 
 impl Report for Definition {
     fn text(&self, page: &mut Page) {
-        let Self { project, view, inferred, identity, options, files } = self;
+        let Self { project, view, inferred, identity, is_history, options, files } = self;
         let more = if inferred.is_partial { "the first " } else { "" };
         page.line(&format!(
             "# Found in {more}{} of {}. Change what is wrong, then:",
@@ -283,6 +289,7 @@ impl Report for Definition {
                 span(found.usual_gap)
             )),
             None if self.is_timeless() => {}
+            None if *is_history => page.line("    # no ttl: a row of a history table is valid until the next one"),
             None => page.line("    # ttl: 30d  # how long a row is an answer, counted from the event time; without it, for ever"),
         }
         if inferred.has_naive_times {
