@@ -1,4 +1,4 @@
-"""Certificates that no value of a training set comes from after its label: what `lineate dataset certify` writes, checked by its own script."""
+"""Certificates of the join of a training set: what `lineate dataset certify` writes, checked by its own script."""
 
 import contextlib
 import io
@@ -81,6 +81,7 @@ def test_every_value_was_known_at_its_time(store, mode):
     # Nothing says when rows became known if only event times count.
     said = "assumed known at the event time" if mode == "event" else "every value was known at the time of its label"
     assert ended.stdout.count(said) == 3, ended.stdout
+    assert "goes by the times that the rows state (not checked: " in ended.stdout
     assert "times: every value is the result of stock__units / ordered" in ended.stdout
     assert "stock@v1: 120 rows are those that the ledger recorded" in ended.stdout
     assert "sales@v1: 90 rows are those that the ledger recorded" in ended.stdout

@@ -1,5 +1,7 @@
-"""Checks that no value of a training set comes from after the time of its label. Needs duckdb, pyarrow, what verify.py needs, and datafusion
+"""Checks the join of a training set, by the times that its rows state. Needs duckdb, pyarrow, what verify.py needs, and datafusion
 if features are computed on demand, or aggregates have expressions.
+
+It cannot check that these times are true. If a row has values that became known later than it states, the set leaks, and still passes.
 
 usage: python leaks.py [VKEY]
 
@@ -756,6 +758,7 @@ def main() -> int:
     try:
         data = (HERE / "evidence.cbor").read_bytes()
         print(verify.check(data, sys.argv[1] if len(sys.argv) > 1 else None))
+        print("the following goes by the times that the rows state (not checked: that a row has no values from a later time)")
         return 1 if check(Evidence(data)) else 0
     except (ValueError, LookupError, TypeError, EOFError, StopIteration, InvalidSignature, OSError, ImportError, duckdb.Error) as error:
         print(f"not checked: {str(error) or 'a signature is wrong'}", file=sys.stderr)

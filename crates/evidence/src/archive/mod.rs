@@ -1,5 +1,5 @@
 //! The archive for an auditor: evidence, a page that shows and checks it, and a script that checks it again. With the data of a training
-//! set beside them, [`LEAK_SCRIPTS`] check that no value comes from the future.
+//! set beside them, [`LEAK_SCRIPTS`] check its join, by the times that the rows state.
 //!
 //! The same evidence makes the same archive, byte for byte.
 //!

@@ -57,6 +57,7 @@ fn a_certificate_has_the_data_and_what_checks_it() {
     }
     assert!(place.read("d/README.txt").contains("leaks.py"));
     let text = place.embedded(&["dataset", "certify", "d", "--output", "e"]).text();
+    assert!(text.contains("not whether these times are true"), "{text}");
     assert!(text.contains("python e/leaks.py") && text.contains("pip install blake3 cbor2"), "{text}");
     let again = place.embedded(&["dataset", "certify", "d", "--output", "d", "--format", "json"]);
     assert!(again.error().1.contains("name a new directory"));

@@ -45,13 +45,16 @@ Examples:
 The directory gets the evidence, the training set, and all rows of its views. leaks.py compares their hashes with the signed ledger, and \
 names every value that is not what was known at the time of its label. It needs no server, and shares no code with this program.
 
+That proves the join, under the times that the rows state. It cannot show that these times are true: a row can have values that became \
+known later, such as the total of its day.
+
 It first repeats the join and hashes the rows. It writes nothing, and names the cause, if they differ, or if an erasure or a retention has \
 removed what leaks.py needs. If leaks.py lacks a correction that a value depends on, it writes the directory, and exits with 1.";
 
 /// What leaks.py imports.
 const PACKAGES: &str = "blake3 cbor2 cryptography duckdb numpy pyarrow";
 
-/// Writes everything that shows, without the store, that no value of a training set comes from after its label
+/// Writes everything that shows, without the store, that a training set was joined correctly by the times that its rows state
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -384,6 +387,7 @@ impl Report for Certified {
         let title = format!("{} and {views} in {}", self.dataset, self.directory.display());
         let title = if self.passes() { title } else { format!("{title}, which may not pass its check") };
         page.verdict(self.passes(), &title, &number::elapsed(self.elapsed));
+        page.note("its check covers the join, by the times that the rows state, and not whether these times are true");
         page.note(&format!(
             "check it without the store: python {}",
             self.directory.join("leaks.py").display()

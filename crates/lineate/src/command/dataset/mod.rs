@@ -39,7 +39,7 @@ pub(crate) enum Command {
     Pull(pull::Arguments),
     /// Repeat the join and compare the hash of every column
     Verify(verify::Arguments),
-    /// Write everything that shows, without the store, that no value comes from after its label
+    /// Write everything that shows, without the store, that the join follows the times that the rows state
     Certify(certify::Arguments),
 }
 
