@@ -104,6 +104,7 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
             }
             Ok(Some(Event::Columns(table))) => writer.check_columns(table)?,
             Ok(Some(Event::Progress(progress))) => report(task, progress),
+            Ok(Some(Event::ModifiedAt(time))) => task.observe(|seen| seen.modified_at = Some(time)),
             Ok(Some(Event::Rows(messages))) => {
                 task.observe(|_| ());
                 writer.spool(&mut load, messages).await?;

@@ -98,7 +98,8 @@ pub(crate) async fn follow(
         let now = task.node.time().now();
         let Listing { files: mut listed, staging, .. } = mirror.place.list_folder(&pattern).await?;
         listed.retain(|file| source.since.is_none_or(|since| file.modified >= since));
-        let is_empty = listed.iter().all(|file| file.bytes == 0);
+        let modified_at = listed.iter().filter(|file| file.bytes > 0).map(|file| file.modified).max();
+        let is_empty = modified_at.is_none();
 
         let complete_until = if staging.is_some() {
             None
@@ -123,6 +124,7 @@ pub(crate) async fn follow(
         writer.check_current()?;
         unsettled_since =
             if complete_until.is_some() { None } else { Some(unsettled_since.unwrap_or_else(Instant::now)) };
+        task.observe(|seen| seen.modified_at = modified_at);
         mirror.report(complete_until, is_empty, staging.as_deref(), unsettled_since);
         previous = listed;
         previous_at = now;

@@ -184,6 +184,7 @@ pub(crate) enum Event {
     Commit(Commit),
     Batch(Batch),
     Progress(Progress),
+    ModifiedAt(TimestampUs),
     Alive,
     HasExpiredRows(TimestampUs, oneshot::Sender<bool>),
     LastRelease(oneshot::Sender<Option<TimestampUs>>),
@@ -227,6 +228,12 @@ impl Sink {
     pub fn progress(&mut self, progress: Progress) -> Result<(), Failure> {
         self.complete_until = progress.complete_until.unwrap_or(self.complete_until);
         self.send(Event::Progress(progress))
+    }
+
+    /// Says when the newest version of the table was written. Internal.
+    #[doc(hidden)]
+    pub fn modified_at(&mut self, time: TimestampUs) -> Result<(), Failure> {
+        self.send(Event::ModifiedAt(time))
     }
 
     /// Asks whether erasures call for a look at the whole table. Waits for the commits so far.

@@ -194,12 +194,12 @@ impl Watcher {
         writing.await.map_err(lineate_node::Error::from)?
     }
 
-    /// Whether a result is that of a source which has not been reached, and for only a short time. Its check stays due.
+    /// Whether a result depends on a source which has not been reached, and for only a short time. Its check stays due.
     fn is_starting(&self, node: &Node, result: &CheckResult) -> bool {
         let (key, term) = ((result.project.clone(), result.check.clone()), node.health().log().term);
         let mut schedule = self.lock();
         let known = schedule.unreached.remove(&key).filter(|(of_term, _)| *of_term == term);
-        if !source::is_premature(result) {
+        if !source::is_premature(result) && !freshness::is_premature(result) {
             return false;
         }
         let since = known.map_or(result.checked_at, |(_, since)| since);

@@ -75,6 +75,12 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         {
             round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
         }
+        // A version whose log entry has expired has no time. It is not recent then.
+        if is_mirror(request)
+            && let Ok(time_ms) = latest.get_timestamp(&table.engine)
+        {
+            sink.modified_at(TimestampUs(time_ms.saturating_mul(1_000)))?;
+        }
         sink.progress(Progress {
             complete_until: Some(began),
             ..round.progress(latest.version(), &position)

@@ -13,6 +13,9 @@ pub struct Observation {
     pub behind: Option<u64>,
     /// All that the source had at this time of day is committed.
     pub complete_until: Option<TimestampUs>,
+    /// When the newest file of a mirrored folder, or the newest version of a Delta table, was written. Internal.
+    #[doc(hidden)]
+    pub modified_at: Option<TimestampUs>,
     /// Whether it has committed rows or rejected messages.
     pub has_written: bool,
     /// Why its last attempt failed, and since when all have.
