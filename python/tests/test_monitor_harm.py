@@ -166,6 +166,8 @@ def test_a_column_that_is_not_compared_is_named(store):
     assert result.detail.endswith("; not compared: v__month, v__seen_at")
     details = {one.column: one.detail for one in result.findings}
     assert "calendar" in details["v__month"] and "only missing values" in details["v__seen_at"]
+    assert "only the length and the first element are compared: v__tags, v__basket;" in result.detail
+    assert "another encoder can be missed: v__dead, v__constant;" in result.detail
     assert "trend" in details["v__total"] and not details["v__postcode"]
 
 

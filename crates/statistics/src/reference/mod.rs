@@ -7,6 +7,7 @@ mod aspect;
 mod bars;
 mod calendar;
 mod course;
+mod details;
 mod lost;
 mod lost_texts;
 mod rare;
@@ -15,7 +16,11 @@ use std::ops::RangeInclusive;
 
 use arrow::array::ArrayRef;
 
-pub use self::{aspect::Aspect, bars::Bar};
+pub use self::{
+    aspect::{Aspect, Direction},
+    bars::Bar,
+    details::{Details, Gap},
+};
 use self::{
     course::Course,
     lost::RegularValues,
@@ -28,6 +33,10 @@ use crate::{Bins, Counts, Drift, Kind, Profile, Result, bins::Shape, limit, usua
 const LEAST_STUCK: u64 = 30;
 /// Rare texts count as watched if those that could be lost unnoticed have at most this share of the values.
 const MOST_UNWATCHED: f64 = 0.1;
+/// The details of a column have so many times the usual limits. There can be dozens, and each is a further chance of a false alarm.
+const WIDE_FACTOR: f64 = 2.0;
+/// A value of a detail is lost only if the window should have it in so many rows.
+const LEAST_LOST_ROWS: f64 = 20.0;
 
 /// The windows of a training set.
 #[derive(Debug)]
@@ -97,6 +106,16 @@ pub struct Measure {
     pub limit: f64,
 }
 
+impl Windows {
+    /// Whether a row is in the later half of the training set. With one window, every other row is.
+    fn is_late(&self, row: usize) -> bool {
+        match self.numbers.len() {
+            0 | 1 => row.is_multiple_of(2),
+            windows => self.of_rows.get(row).is_none_or(|window| *window as usize >= windows / 2),
+        }
+    }
+}
+
 impl<'a> Learner<'a> {
     /// Starts before the first row.
     pub fn new(profile: Profile, windows: &'a Windows) -> Self {
@@ -142,14 +161,13 @@ impl<'a> Learner<'a> {
         }
         rare::visit(bins, column, |bin, unlisted| {
             let window = windows.of_rows.get(*rows).map_or(usize::MAX, |window| *window as usize);
+            let is_late = windows.is_late(*rows);
             *rows += 1;
             whole.add(bin);
             if let Some(counts) = of_windows.get_mut(window) {
                 counts.add(bin);
             }
             if let Some(text) = unlisted {
-                let is_late =
-                    if of_windows.len() > 1 { window >= of_windows.len() / 2 } else { *rows % 2 == 1 };
                 let recent = window.checked_sub(of_windows.len().saturating_sub(RECENT));
                 rare.add(text, is_late, recent.filter(|_| window < of_windows.len()));
             }
@@ -302,6 +320,32 @@ impl Reference {
         let stuck = if is_stuck { self.variety } else { 0.0 };
         measures.push(measure("lost", self.regular.lost_share(whole, served).max(stuck), 0.0));
         measures
+    }
+
+    /// The statistics of one of the [`Details`] of a column. A `stated` limit can only raise their limits. Other aspects of the column
+    /// count its missing values.
+    pub fn wide_measures(&self, tally: &Tally, stated: Option<f64>) -> Vec<Measure> {
+        let mut measures = self.measures(tally, None);
+        measures.retain(|measure| measure.statistic != "missing");
+        for Measure { limit, .. } in &mut measures {
+            let wide = match *limit > 0.0 {
+                true => WIDE_FACTOR * *limit,
+                false => LEAST_LOST_ROWS / tally.counts.values() as f64,
+            };
+            *limit = wide.max(stated.unwrap_or(0.0));
+        }
+        measures
+    }
+
+    /// Whether one of the [`Details`] would pass in a window even if all its values were unlike those of the training set.
+    pub fn is_too_wide(&self, tally: &Tally, stated: Option<f64>) -> bool {
+        let can_fail = |measure: &Measure| measure.statistic != "lost" && measure.limit < 1.0;
+        self.why_not_compared(None).is_some() || !self.wide_measures(tally, stated).iter().any(can_fail)
+    }
+
+    /// Whether the values have a trend, follow the calendar, or are shared by the rows of each window.
+    pub fn moves_with_time(&self) -> bool {
+        !matches!(self.course, Course::Steady)
     }
 }
 

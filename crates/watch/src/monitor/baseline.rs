@@ -5,12 +5,15 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
+use arrow::{
+    array::{ArrayRef, AsArray},
+    datatypes::TimestampMicrosecondType,
+};
 use lineate_node::Node;
 use lineate_state::meta::DatasetState;
 use lineate_statistics::{
-    Values,
-    reference::{Aspect, Learner, Reference, Windows},
+    Kind, Values,
+    reference::{Aspect, Details, Gap, Learner, Reference, Windows},
 };
 use lineate_types::{DurationUs, Hash, VersionedName};
 
@@ -38,7 +41,12 @@ pub(super) struct Baseline {
 /// One feature.
 pub(super) struct Feature {
     pub(super) name: String,
+    /// Those that its type has.
     pub(super) aspects: Vec<(Aspect, Reference)>,
+    /// Those that follow from its values, which have wider limits.
+    pub(super) details: Vec<(Aspect, Reference)>,
+    /// What neither of them covers.
+    pub(super) gap: Option<Gap>,
 }
 
 /// The baselines in memory. They contain values, so they are dropped after any erasure. Clones share them.
@@ -142,22 +150,63 @@ impl Baseline {
 impl Feature {
     fn of(read: impl Fn() -> Result<TrainedColumn>, windows: &Windows, length: DurationUs) -> Result<Self> {
         let field = read()?.schema().field(0).clone();
-        let mut aspects = Vec::new();
-        for (aspect, kind) in Aspect::all_of(field.data_type()) {
-            let mut values = Values::new(kind);
-            values.reserve(windows.of_rows.len());
-            for batch in read()? {
-                aspect.read(batch?.column(0)).and_then(|column| values.add(&column)).map_err(unreadable)?;
-            }
-            let mut learner =
-                Learner::new(values.finish(), windows).with_window_days(length.0 as f64 / DAY_US);
-            for batch in read()? {
-                aspect.read(batch?.column(0)).and_then(|column| learner.add(&column)).map_err(unreadable)?;
-            }
-            aspects.push((aspect, learner.finish()));
+        let data_type = field.data_type();
+        let aspects = learn(&read, Aspect::all_of(data_type), windows, length)?;
+
+        // A batch that cannot be read ends the search for details, and then fails it.
+        let moves_with_time = aspects
+            .iter()
+            .any(|(aspect, reference)| *aspect == Aspect::Projection && reference.moves_with_time());
+        let mut failure = None;
+        let columns = read()?.map_while(|batch| -> Option<ArrayRef> {
+            Some(batch.map_err(|error| failure = Some(error)).ok()?.column(0).clone())
+        });
+        let details = Details::of(data_type, moves_with_time, windows, columns).map_err(unreadable)?;
+        if let Some(error) = failure {
+            return Err(error);
         }
-        Ok(Self { name: field.name().clone(), aspects })
+
+        let with_kind = |aspect: Aspect| aspect.kind_in(data_type).map(|kind| (aspect, kind));
+        let of_details = details.aspects.into_iter().filter_map(with_kind).collect();
+        let learned = learn(&read, of_details, windows, length)?;
+        Ok(Self { name: field.name().clone(), aspects, details: learned, gap: details.gap })
     }
+}
+
+/// Reads a column twice for as many of its aspects as fit into the memory of the largest training set.
+fn learn(
+    read: &impl Fn() -> Result<DatasetRows>,
+    aspects: Vec<(Aspect, Kind)>,
+    windows: &Windows,
+    length: DurationUs,
+) -> Result<Vec<(Aspect, Reference)>> {
+    let rows = windows.of_rows.len();
+    let together = (MOST_ROWS as usize / rows.max(1)).min(MOST_WINDOWS / windows.numbers.len().max(1));
+    let mut learned = Vec::new();
+    for some in aspects.chunks(together.max(1)) {
+        let mut all_values: Vec<Values> = some.iter().map(|(_, kind)| Values::new(*kind)).collect();
+        all_values.iter_mut().for_each(|values| values.reserve(rows));
+        for batch in read()? {
+            let batch = batch?;
+            for ((aspect, _), values) in some.iter().zip(&mut all_values) {
+                aspect.read(batch.column(0)).and_then(|column| values.add(&column)).map_err(unreadable)?;
+            }
+        }
+
+        let begin = |values: Values| {
+            Learner::new(values.finish(), windows).with_window_days(length.0 as f64 / DAY_US)
+        };
+        let mut learners: Vec<Learner<'_>> = all_values.into_iter().map(begin).collect();
+        for batch in read()? {
+            let batch = batch?;
+            for ((aspect, _), learner) in some.iter().zip(&mut learners) {
+                aspect.read(batch.column(0)).and_then(|column| learner.add(&column)).map_err(unreadable)?;
+            }
+        }
+        let references = learners.into_iter().map(Learner::finish);
+        learned.extend(some.iter().map(|(aspect, _)| aspect.clone()).zip(references));
+    }
+    Ok(learned)
 }
 
 /// Sorts windows by time. They come with their positions in the order of their first rows.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use lineate_node::Node;
 use lineate_state::{catalog::watches::Monitor, meta::DatasetState};
-use lineate_statistics::reference::Aspect;
+use lineate_statistics::reference::{Aspect, Gap};
 use lineate_types::{Name, ServiceDefinition, TimestampUs};
 
 use super::{
@@ -214,7 +214,11 @@ fn coverage_caveats(
     let unreachable = columns.iter().filter(|column| column.has_unreachable_limit());
     let skipped = columns.iter().filter(|column| column.why_not_compared().is_some());
     let skipped = skipped.map(|column| &column.feature).chain(ignored);
-    [
+    let of_gaps = Gap::ALL.map(|gap| {
+        let partial = columns.iter().filter(|column| column.gap() == Some(gap));
+        (gap.as_str(), listed(partial.map(|column| &column.feature.name)))
+    });
+    let of_columns = [
         (
             "rare values are compared only in groups, so lost ones can be missed",
             listed(grouped.map(|column| &column.feature.name)),
@@ -225,11 +229,13 @@ fn coverage_caveats(
         ),
         ("not compared", listed(skipped.map(|feature| &feature.name))),
         ("not in the largest training set, so not compared", listed(of_other_sets)),
-    ]
-    .into_iter()
-    .filter(|(_, names)| !names.is_empty())
-    .map(|(caveat, names)| format!("{caveat}: {names}"))
-    .collect()
+    ];
+    of_gaps
+        .into_iter()
+        .chain(of_columns)
+        .filter(|(_, names)| !names.is_empty())
+        .map(|(caveat, names)| format!("{caveat}: {names}"))
+        .collect()
 }
 
 /// What to know about a column that is within its limits.
@@ -241,7 +247,7 @@ fn remark(column: &ServedColumn) -> String {
         None if has_trend && column.stated.is_none() => {
             "its limits follow its trend in the training set".to_owned()
         }
-        None => String::new(),
+        None => column.gap().map(Gap::as_str).unwrap_or_default().to_owned(),
     }
 }
 

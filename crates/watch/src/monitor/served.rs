@@ -7,7 +7,7 @@ use arrow::{
     compute::cast,
     datatypes::{DataType, Float64Type},
 };
-use lineate_statistics::reference::{Aspect, Bar, Measure, Tally};
+use lineate_statistics::reference::{Aspect, Bar, Gap, Measure, Reference, Tally};
 use lineate_types::ServiceDefinition;
 
 use super::{
@@ -33,6 +33,8 @@ pub(super) struct ServedColumn {
     pub(super) stated: Option<f64>,
     /// One for each aspect of the feature.
     tallies: Vec<Tally>,
+    /// One for each of its details.
+    of_details: Vec<Tally>,
     /// Whether all values could be compared with the training set.
     is_comparable: bool,
 }
@@ -58,8 +60,9 @@ impl Served {
 impl ServedColumn {
     /// No values in the window with this number.
     pub(super) fn new(feature: Arc<Feature>, stated: Option<f64>, window: i64) -> Self {
-        let tallies = feature.aspects.iter().map(|(_, reference)| reference.tally(window)).collect();
-        Self { feature, stated, tallies, is_comparable: true }
+        let [tallies, of_details] = [&feature.aspects, &feature.details]
+            .map(|aspects| aspects.iter().map(|(_, reference)| reference.tally(window)).collect());
+        Self { feature, stated, tallies, of_details, is_comparable: true }
     }
 
     /// A column that the service lacks is missing.
@@ -68,9 +71,9 @@ impl ServedColumn {
             self.tallies.iter_mut().for_each(|tally| tally.add_missing(logged.rows.num_rows() as u64));
             return Ok(());
         };
-        let offered = Aspect::all_of(column.data_type());
-        for ((aspect, reference), tally) in self.feature.aspects.iter().zip(&mut self.tallies) {
-            if offered.iter().any(|(other, kind)| other == aspect && reference.accepts(*kind)) {
+        let aspects = self.feature.aspects.iter().chain(&self.feature.details);
+        for ((aspect, reference), tally) in aspects.zip(self.tallies.iter_mut().chain(&mut self.of_details)) {
+            if aspect.kind_in(column.data_type()).is_some_and(|kind| reference.accepts(kind)) {
                 reference.count(&aspect.read(column)?, tally)?;
             } else {
                 self.is_comparable = false;
@@ -80,14 +83,34 @@ impl ServedColumn {
     }
 
     /// The statistic that is highest for its limit. `None` if there are no rows, or if they cannot be compared.
-    pub(super) fn worst(&self) -> Option<(Aspect, Measure)> {
-        let measures =
-            self.feature.aspects.iter().zip(&self.tallies).flat_map(|((aspect, reference), tally)| {
-                reference.measures(tally, self.stated).into_iter().map(move |measure| (*aspect, measure))
-            });
+    pub(super) fn worst(&self) -> Option<(&Aspect, Measure)> {
+        self.worst_with_counts().map(|((aspect, _), _, measure)| (aspect, measure))
+    }
+
+    fn worst_with_counts(&self) -> Option<(&(Aspect, Reference), &Tally, Measure)> {
+        let of_aspects = self.feature.aspects.iter().zip(&self.tallies);
+        let of_details = self.feature.details.iter().zip(&self.of_details);
+        let usual =
+            of_aspects.map(|(learned, tally)| (learned, tally, learned.1.measures(tally, self.stated)));
+        let wide =
+            of_details.map(|(learned, tally)| (learned, tally, learned.1.wide_measures(tally, self.stated)));
+        let measures = usual.chain(wide).flat_map(|(learned, tally, measures)| {
+            measures.into_iter().map(move |measure| (learned, tally, measure))
+        });
         let worst =
-            measures.reduce(|worst, other| if other.1.excess() > worst.1.excess() { other } else { worst });
+            measures.reduce(|worst, other| if other.2.excess() > worst.2.excess() { other } else { worst });
         worst.filter(|_| self.is_comparable)
+    }
+
+    /// What can change unnoticed in a vector, a list or a map that is otherwise compared.
+    pub(super) fn gap(&self) -> Option<Gap> {
+        let mut details = self.feature.details.iter().zip(&self.of_details);
+        let too_wide = details.find(|((_, reference), tally)| reference.is_too_wide(tally, self.stated));
+        let of_window = too_wide.map(|((aspect, _), _)| match aspect {
+            Aspect::Direction(_) => Gap::Direction,
+            _ => Gap::Keys,
+        });
+        self.feature.gap.or(of_window).filter(|_| self.why_not_compared().is_none())
     }
 
     /// Why the distribution of its values or elements is not compared, if it is not.
@@ -116,12 +139,14 @@ impl ServedColumn {
             && aspects.any(|((_, reference), tally)| reference.can_miss_lost_texts(tally))
     }
 
-    /// Both distributions of the aspect with the worst statistic.
+    /// Both distributions of the aspect with the worst statistic. If it is about a key, each label begins with that key.
     pub(super) fn bars(&self) -> Option<(Aspect, Vec<Bar>)> {
-        let (worst, _) = self.worst()?;
-        let ((_, reference), tally) =
-            self.feature.aspects.iter().zip(&self.tallies).find(|((aspect, _), _)| *aspect == worst)?;
-        Some((worst, reference.bars(tally)))
+        let ((aspect, reference), tally, _) = self.worst_with_counts()?;
+        let mut bars = reference.bars(tally);
+        if let Some(key) = aspect.key() {
+            bars.iter_mut().for_each(|bar| bar.label = format!("{key}: {}", bar.label));
+        }
+        Some((aspect.clone(), bars))
     }
 }
 
