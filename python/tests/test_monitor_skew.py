@@ -122,6 +122,59 @@ def test_withdrawn_rows_are_counted_apart_and_prove_nothing(store):
     assert found["undone__x"].value is None and "200 with withdrawn rows" in found["undone__x"].detail
 
 
+@pytest.mark.parametrize("is_named", [True, False])
+def test_the_rows_that_a_repair_adds_are_counted_apart(store, is_named):
+    """A load is cut off after 150 of 200 users, so the other lookups have used no withdrawn row."""
+    name = "cut_named" if is_named else "cut_unnamed"
+    view = lineate.View(name, USER, {"x": "float64"}, event_time="ts", identity=[])
+    sums = lineate.Aggregates(f"{name}_sums", USER, view, {"x": lineate.Sum("x", over="7d")})
+    store.apply(lineate.Service(name, [view, sums]), quiet=True)
+    whole = pd.DataFrame({"id": range(200), "ts": ago(30 * HOUR), "x": 1.0})
+    cut = store.ingest(view, whole.head(150))
+    check = monitored(store, name, {"id": list(range(200))})
+    if is_named:
+        store.ingest(view, whole, replace=cut, yes=True)
+    else:
+        store.withdraw(cut, yes=True)
+        store.ingest(view, whole)
+    result, found = check()
+    assert result.state == "passed" and shares(found) == {f"{name}__x": 0, f"{name}_sums__x_7d": 0}
+    for one in found.values():
+        assert one.detail.endswith("from 0 of 150 sampled predictions; 50 with replaced rows are counted apart")
+
+    # The replacement does not excuse rows that are late for later lookups, although these read it.
+    check = monitored(store, name, {"id": list(range(200))})
+    store.ingest(view, whole.head(80).assign(ts=ago(2 * HOUR), x=5.0))
+    result, found = check()
+    assert result.state == "failed" and shares(found) == {f"{name}__x": 0.4, f"{name}_sums__x_7d": 0.4}
+
+
+def test_a_column_of_created_times_is_not_to_be_replaced_by_a_delay(store):
+    view = lineate.View("stamped", USER, {"x": "float64"}, event_time="ts", created_time="known_at")
+    store.apply(lineate.Service("stamped", [view]), quiet=True)
+    store.ingest(view, pd.DataFrame({"id": range(200), "ts": ago(DAY), "known_at": ago(DAY), "x": 1.0}))
+    check = monitored(store, "stamped", {"id": list(range(200))})
+    store.ingest(view, pd.DataFrame({"id": range(80), "ts": ago(2 * HOUR), "known_at": ago(HOUR), "x": 5.0}))
+    detail = check()[1]["stamped__x"].detail
+    assert "after 2h, later than their `known_at` says" in detail and "created_time:" not in detail
+
+
+def test_late_rows_of_a_shared_view_name_no_private_column(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address, project="bank") as owner:
+        times = {"event_time": "defaulted_at", "created_time": "defaulted_at + 1m"}
+        debts = lineate.View("debts", USER, {"x": "int64"}, identity=[], **times)
+        owner.apply(debts, lineate.Aggregates("counts", USER, debts, {"n": lineate.Count(over="7d")}), quiet=True)
+        owner.ingest(debts, pd.DataFrame({"id": range(120), "defaulted_at": ago(5 * DAY), "x": 1}))
+        server.client.run("access", "share", "bank/counts", "--with", "shop", "--features", "n_7d")
+        with lineate.connect(server.address, project="shop") as consumer:
+            consumer.apply("project: shop\nservices: [{name: risk, features: [bank/counts.n_7d]}]", quiet=True)
+            check = monitored(consumer, "risk", {"id": list(range(120))})
+            owner.push(debts, pd.DataFrame({"id": range(120), "defaulted_at": ago(3 * HOUR), "x": 1}))
+            (found,) = check()[1].values()
+    assert "late rows of `counts` usually arrive after 3h, so tell their owner, or create the" in found.detail
+    assert not any(private in found.detail for private in ("defaulted_at", "debts", "created_time"))
+
+
 def test_a_feature_that_fails_on_a_small_sample_is_named_once(store):
     model = ServedModel(store, "small", users=24)
     model.load(12, 2 * HOUR, 5.0)

@@ -19,7 +19,7 @@ pub(super) struct FeatureSkew {
     /// The predictions that have a value of it.
     pub(super) sampled: usize,
     pub(super) differing: usize,
-    /// The predictions that differ because rows are gone, by what happened to those.
+    /// The predictions that differ because rows are gone or replaced, by what happened to those.
     apart: BTreeMap<&'static str, usize>,
     /// The delays of late rows in microseconds, by the position of their view in the plan.
     delays: BTreeMap<usize, Vec<i64>>,
@@ -68,7 +68,8 @@ impl FeatureSkew {
         self.example.get_or_insert_with(|| (sample.id(row), sample.position(row)));
     }
 
-    fn set_apart(&mut self, fate: &'static str) {
+    /// Counts a prediction that differs because of what happened to rows, and not because of skew.
+    pub(super) fn set_apart(&mut self, fate: &'static str) {
         *self.apart.entry(fate).or_default() += 1;
     }
 
@@ -125,11 +126,12 @@ impl FeatureSkew {
         for (position, plan) in trained.plan.views.iter().enumerate() {
             // The times of aggregates are those of their events.
             let events = plan.view.aggregates().and_then(|aggregates| catalog.view_by_id(aggregates.events));
-            // The events behind a shared view are private.
-            let events = events.filter(|events| events.project == trained.plan.service.project);
-            let view: &ViewDefinition = events.unwrap_or(plan.view.as_ref());
+            let timed: &ViewDefinition = events.unwrap_or(plan.view.as_ref());
+            // Of another project, only the name of the view in the service is shared: neither its events nor its time columns.
+            let is_own = timed.project == trained.plan.service.project;
+            let view = if is_own { timed } else { plan.view.as_ref() };
             if let Some(delays) = self.delays.get(&position) {
-                causes.push(late_rows(view, delays.clone()));
+                causes.push(late_rows(view, is_own, delays.clone()));
             }
             if self.corrected.contains(&position) {
                 causes.push(format!("corrections of `{}` count from before they were made", view.name));
@@ -145,15 +147,22 @@ impl FeatureSkew {
     }
 }
 
-fn late_rows(view: &ViewDefinition, delays: Vec<i64>) -> String {
-    let ViewDefinition { name, event_time, .. } = view;
+/// Says how late the rows of a view are, and what would end their skew. `is_own` is false if another project defines their times.
+fn late_rows(view: &ViewDefinition, is_own: bool, delays: Vec<i64>) -> String {
+    let ViewDefinition { name, event_time, created_time, .. } = view;
     let (usual, covering) = usual_delay(delays);
     if view.derived().is_some() {
         return format!("late refreshes of `{name}` usually come {usual} after the time that they are for");
     }
-    format!(
-        "late rows of `{name}` usually arrive after {usual}, which `created_time: {event_time} + {covering}` would match"
-    )
+    let advice = match created_time {
+        _ if !is_own => "so tell their owner, or create the training set with `--mode served`".to_owned(),
+        // A fixed delay in the place of a column would also hide the rows that come in time.
+        Some(column) if view.known_after().is_none() => {
+            format!("later than their `{column}` says, so write the time of arrival there")
+        }
+        _ => format!("which `created_time: {event_time} + {covering}` would match"),
+    };
+    format!("late rows of `{name}` usually arrive after {usual}, {advice}")
 }
 
 /// The median in a unit that suits it: rounded, and rounded up. A created time before the arrival would leave skew.

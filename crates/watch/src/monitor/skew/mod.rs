@@ -3,6 +3,7 @@
 
 mod example;
 mod feature;
+mod replacements;
 mod sample;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -12,9 +13,9 @@ use lineate_training::RepeatedLookups;
 use lineate_types::{DurationUs, MatchMode, Name, ServiceDefinition, TimestampUs};
 
 pub(super) use self::example::find_ids;
-use self::{feature::FeatureSkew, sample::ServiceSample};
+use self::{feature::FeatureSkew, replacements::Replacements, sample::ServiceSample};
 use super::{drift::Compared, is_ignored, listed, log::Window};
-use crate::{Finding, LEAST_ROWS, Result, State, blocking};
+use crate::{Finding, LEAST_ROWS, Result, State, blocking, invalid};
 
 /// How far the sample reaches back before the last window, unless a window is longer: 90 days.
 const EARLIER: DurationUs = DurationUs(90 * 86_400_000_000);
@@ -162,6 +163,7 @@ impl TrainedService {
         mut features: BTreeMap<String, FeatureSkew>,
     ) -> Result<BTreeMap<String, FeatureSkew>> {
         let gaps = node.reads().known_time_gaps(&self.plan, self.mode, snapshot)?;
+        let replacements = Replacements::of(&node.meta().read(), &self.plan, self.mode);
         for sample in samples {
             let Some(lookups) = sample.lookups(node, &self.plan, |name| features.contains_key(name))? else {
                 continue;
@@ -174,9 +176,19 @@ impl TrainedService {
                     feature.sampled += sample.predictions();
                 }
             }
-            for skewed in repeated.skew(&lookups, self.mode)? {
-                if let Some(feature) = features.get_mut(self.plan.output.field(skewed.column).name()) {
-                    feature.add(self, sample, skewed.lookup, skewed.cause);
+            let all_skewed = repeated.skew(&lookups, self.mode)?;
+            let replaced = replacements.explained(node, repeated, &all_skewed, |rows| {
+                let some =
+                    sample.select(rows)?.lookups(node, &self.plan, |name| features.contains_key(name))?;
+                some.ok_or_else(|| invalid("a part of the sample lacks columns that the whole has"))
+            })?;
+            for skewed in all_skewed {
+                match features.get_mut(self.plan.output.field(skewed.column).name()) {
+                    Some(feature) if replaced.contains(&(skewed.lookup, skewed.column)) => {
+                        feature.set_apart("replaced");
+                    }
+                    Some(feature) => feature.add(self, sample, skewed.lookup, skewed.cause),
+                    None => {}
                 }
             }
         }

@@ -107,6 +107,17 @@ impl ServiceSample {
         self.times.len()
     }
 
+    /// The predictions at some positions.
+    pub(super) fn select(&self, rows: &[usize]) -> Result<Self> {
+        let positions = UInt32Array::from_iter_values(rows.iter().map(|row| *row as u32));
+        Ok(Self {
+            served: self.served.clone(),
+            names: self.names.clone(),
+            rows: take_record_batch(&self.rows, &positions).map_err(unreadable)?,
+            times: rows.iter().filter_map(|row| self.times.get(*row).copied()).collect(),
+        })
+    }
+
     pub(super) fn id(&self, row: usize) -> String {
         id_of(&self.rows, row)
     }
