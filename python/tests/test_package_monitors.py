@@ -3,6 +3,7 @@
 import asyncio
 import datetime
 import os
+import re
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -144,6 +145,21 @@ def test_late_labels_are_those_of_an_earlier_window(store):
         result, findings = monitored(store, day(at), settings)
         (quality,) = [finding for finding in findings.values() if finding.statistic == "auc"]
         assert (result.state, quality.value, quality.window, findings["(labels)"].value) == (state, auc, day(at - 6), 1)
+
+
+def test_the_manuals_query_for_labels_follows_deleted_and_corrected_outcomes(store):
+    (query,) = re.findall("    labels: (.*)", (ROOT / "docs/monitoring.md").read_text())
+    store.apply(lineate.View("revised", store.view("outcomes").entity, {"churned": "bool"}), quiet=True)
+    outcomes = store.sql("SELECT prediction_id, churned FROM outcomes").to_pandas()
+    store.ingest("revised", outcomes.assign(churned=~outcomes["churned"], event_timestamp=day(-2)))
+    store.ingest("revised", outcomes.assign(event_timestamp=day(-1)))
+    ids = store.sql("SELECT prediction_id FROM churn_predictions WHERE customer_id < 50").to_pandas()
+    store.push("revised", ids.assign(churned=False, event_timestamp=day(0), __deleted=True))
+
+    settings = f"    labels: {query.replace('outcomes', 'revised')}\n    labels_after: 5d\n    expect: [auc >= 0.7]"
+    result, findings = monitored(store, day(-2), settings)
+    (auc,) = [finding.value for finding in findings.values() if finding.statistic == "auc"]
+    assert (result.state, auc, findings["(labels)"].value) == ("passed", 1, 1 - 50 / churn.CUSTOMERS)
 
 
 def test_an_old_model_fails(store):

@@ -109,7 +109,7 @@ monitors:
     max_age: 90d
     limits: {sales__items: 0.3}
     ignore: [sales__amount]
-    labels: SELECT prediction_id, churned AS label FROM outcomes__history
+    labels: SELECT prediction_id, churned AS label FROM outcomes
     labels_after: 30d
     expect: [auc >= 0.70]
     gate:
