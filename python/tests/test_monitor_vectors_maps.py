@@ -49,7 +49,7 @@ def columns(number: int, chance: np.random.Generator) -> dict[str, Any]:
         "listed": embeddings(11, 0.5).cast(pa.list_(pa.float32())),
         "respelled": maps(CHANNELS, 0.7, lambda row: {key.upper(): value for key, value in row.items()}),
         "scaled": maps(CHANNELS, 1, lambda row: row | {"mail": 100 * row["mail"]}),
-        "dropped": maps(CHANNELS, 0.25, merged),
+        "dropped": maps(CHANNELS, 0.4, merged),
         "growing": maps(CHANNELS, 0.2 + 0.03 * number),
         "daily": maps([f"{day(number - back):%F}" for back in range(3)], 0.9),
         "wide": maps([f"shop-{shop}" for shop in range(40)], 0.2),

@@ -35,8 +35,10 @@ const LEAST_STUCK: u64 = 30;
 const MOST_UNWATCHED: f64 = 0.1;
 /// The details of a column have so many times the usual limits. There can be dozens, and each is a further chance of a false alarm.
 const WIDE_FACTOR: f64 = 2.0;
-/// A value of a detail is lost only if the window should have it in so many rows.
-const LEAST_LOST_ROWS: f64 = 20.0;
+/// Values of a detail are lost only if the window should have them in so many rows, and in this share of its rows. Chance loses
+/// rarer ones if a service predicts several times for each user.
+const LEAST_LOST_ROWS: f64 = 60.0;
+const LEAST_LOST_SHARE: f64 = 0.1;
 
 /// The windows of a training set.
 #[derive(Debug)]
@@ -330,7 +332,7 @@ impl Reference {
         for Measure { limit, .. } in &mut measures {
             let wide = match *limit > 0.0 {
                 true => WIDE_FACTOR * *limit,
-                false => LEAST_LOST_ROWS / tally.counts.values() as f64,
+                false => LEAST_LOST_SHARE.max(LEAST_LOST_ROWS / tally.counts.values() as f64),
             };
             *limit = wide.max(stated.unwrap_or(0.0));
         }
