@@ -77,7 +77,8 @@ class Plan:
     def __str__(self) -> str:
         warnings = [_WARNING + warning for warning in merged_warnings(self.warnings)]
         if not self._has_changes():
-            return "\n".join([f"nothing to change{self._in_project()}", *warnings])
+            notes = [f"{change.name}: {note}" for change in self.changes for note in change.consequences]
+            return "\n".join([f"nothing to change{self._in_project()}", *notes, *warnings])
 
         # What changes comes first. An unchanged definition is only named if something follows for it.
         marks = {word: mark for mark, word in _MARKS.values()}

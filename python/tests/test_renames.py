@@ -20,7 +20,7 @@ views: [{{name: v, entity: e, event_time: ts, features: [{listed}], rules: [{rul
 services: [{{name: s, features: ["v.*"]}}]
 """
     plan = store.apply(text, yes=True, quiet=True)
-    return "\n".join([str(plan), *(line for change in plan.changes for line in change.consequences)])
+    return str(plan)
 
 
 def served(store: lineate.Store) -> dict[str, int]:
