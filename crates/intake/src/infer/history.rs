@@ -72,15 +72,21 @@ impl History {
         let has_versions =
             !counted.gaps(&keys).is_empty() && 2 * counted.repeated(&keys) < counted.rows() as u64;
 
-        // Without a flag, some versions must be open, and the others must be named as versions or follow each other.
+        // Without a flag, some versions must be open, and the others must follow each other, or be named as versions and rarely overlap.
         let is_open = |end: Option<i64>| end.is_none_or(|end| end >= NEVER_US);
         let successions = || versions.iter().filter_map(|(end, next)| Some((*end, (*next)?)));
         let seamless = successions()
             .filter(|(end, next)| end.is_some_and(|end| UNITS_US.contains(&next.saturating_sub(end))));
+        let overlapping = successions().filter(|(end, next)| end.is_some_and(|end| end > *next));
+        let mostly_overlap = 2 * overlapping.count() > successions().count();
         let has_ends = period.is_some_and(|(.., end)| {
-            (names::is_validity(&end.name) || 2 * seamless.count() > successions().count())
+            (names::is_validity(&end.name) && !mostly_overlap || 2 * seamless.count() > successions().count())
                 && versions.iter().any(|(end, _)| is_open(*end))
         });
+
+        // A key has one current version, but a loan can be current in every month. The margin is for samples, which the passes cut differently.
+        let key_count = versions.iter().filter(|(_, next)| next.is_none()).count() as u64;
+        flags.retain(|at| has_ends || columns.get(*at).is_some_and(|flag| flag.trues <= 2 * key_count));
         if !has_versions || !has_ends && flags.is_empty() {
             return None;
         }
@@ -123,10 +129,10 @@ impl History {
     }
 }
 
-/// Whether a column seems to mark the current versions. A number that is only named `current` is a measurement.
+/// Whether a column seems to mark the current versions. A number or text that is only named `latest` or `curr` is a price or a currency.
 fn is_flag(column: &Column) -> bool {
     let has_two_values = column.is_type(&DataType::Bool)
         || (column.is_type(&DataType::Int64) || column.is_type(&DataType::String))
-            && !column.name.eq_ignore_ascii_case("current");
+            && !names::is_one_word(&column.name);
     has_two_values && names::is_current_flag(&column.name)
 }

@@ -159,12 +159,26 @@ pub(super) fn time_score(name: &str) -> usize {
     })
 }
 
-/// Like [`time_score`], for a column that has times. A short word for a date counts like the worst other word.
+/// Like [`time_score`], for a column that has times. A short word for a date counts like the worst other word, except in `birth_dt`
+/// and the like.
 pub(super) fn score_of_times(name: &str) -> usize {
     match time_score(name) {
-        0 if has_any(name, &SHORT_DATES) => time_score("at"),
+        0 if is_partition_date(name) => time_score("created"),
+        0 if has_any(name, &SHORT_DATES) && !is_other_time(name) && !is_origin(name) && !is_end(name) => {
+            time_score("at")
+        }
         score => score,
     }
+}
+
+/// Whether a name is only a short word for a date. Such a column usually has the day of a more exact time.
+pub(super) fn is_partition_date(name: &str) -> bool {
+    is_one_word(name) && has_any(name, &SHORT_DATES)
+}
+
+/// Whether a name has no second word.
+pub(super) fn is_one_word(name: &str) -> bool {
+    words(name).len() == 1
 }
 
 /// Whether a name is that of the time at which an entity began.

@@ -154,9 +154,13 @@ fn event_time(columns: &[Column]) -> Result<usize> {
         true => names::score_of_times(&column.name),
         false => names::time_score(&column.name),
     };
-    // A launch or a signup is before the events of its entity. Any other time with a name of its own is a better guess.
+    // A launch or a signup is before the events of its entity. Any other time with a name of its own is a better guess, except
+    // for an end.
     let is_named_event = |column: &Column| {
-        score(column) > 0 && !names::is_origin(&column.name) && !names::is_other_time(&column.name)
+        score(column) > 0
+            && !names::is_origin(&column.name)
+            && !names::is_other_time(&column.name)
+            && !names::is_end(&column.name)
     };
     let has_named_event =
         columns.iter().any(|column| has_real_times(column) && column.nulls == 0 && is_named_event(column));
@@ -233,7 +237,12 @@ fn event_time(columns: &[Column]) -> Result<usize> {
 /// Names the other columns that could be the event time, if the name of the chosen one leaves doubt.
 pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<String> {
     const MOST_NAMED: usize = 5;
-    let Column { name, .. } = columns.get(chosen.event_time?)?;
+    let event_time = columns.get(chosen.event_time?)?;
+    let name = &event_time.name;
+    let is_its_day = |other: &str| {
+        names::have_one_subject(name, other)
+            || names::is_partition_date(other) && !event_time.is_type(&DataType::Date)
+    };
     let is_side_time = |name: &str| names::is_other_time(name) || names::is_birth(name);
     let could_be = |(at, column): &(usize, &Column)| {
         has_times(column)
@@ -244,7 +253,7 @@ pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<String>
             && (has_real_times(column) || !names::suggests_length(&column.name))
             && (is_side_time(name) || names::is_origin(name) || !is_side_time(&column.name))
             // The day of the same time says nothing else.
-            && !(column.is_type(&DataType::Date) && names::have_one_subject(name, &column.name))
+            && !(column.is_type(&DataType::Date) && is_its_day(&column.name))
     };
     let others = columns.iter().enumerate().filter(could_be).take(MOST_NAMED);
     let others: Vec<String> = others.map(|(_, column)| format!("`{}`", column.name)).collect();

@@ -105,6 +105,9 @@ fn other_tables_with_a_start_and_an_end_keep_all_columns() {
             "date,card_valid_from,card_valid_to",
             &["2024-01-01,2023-01-01,", "2024-01-02,2023-01-01,2027-01-01"],
         ),
+        ("ordered_at,valid_from,valid_to", &["2024-03-01,2024-01-01,2025-01-01", "2024-03-02,2024-02-01,"]),
+        ("date,is_current", &["2024-01-28,true", "2024-02-28,true", "2024-03-28,false", "2024-04-28,true"]),
+        ("date,latest,curr", &["2024-01-01,103,USD", "2024-01-02,104,USD"]),
         ("date,current,current_version,is_current_smoker", &["2024-01-01,3,1,true", "2024-01-02,4,2,false"]),
     ] {
         let (inferred, findings) = infer_in(None, of_customers(header, rows));
@@ -135,6 +138,12 @@ fn other_columns_that_could_be_the_event_time_are_named() {
         let (_, findings) = infer_with(&[rows], &known, &options(|_| {}), &|_| {}).expect("a view");
         assert_eq!(findings.warnings, [""; 0], "{header}");
     }
+}
+
+#[test]
+fn the_day_of_a_partition_is_not_named_as_another_time() {
+    let rows = of_customers("ts,dt", &["2024-01-01T10:00:00Z,2024-01-01"]);
+    assert_eq!(infer_in(None, rows).1.warnings, [""; 0]);
 }
 
 #[test]
