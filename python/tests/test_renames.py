@@ -82,3 +82,13 @@ def test_a_file_with_renames_is_applied_to_an_empty_store_and_again(opened, feat
     opened.ingest("v", [ROW | {"a": 1, "b": 2}])
     assert "v@v2" not in define(opened, *features)
     assert served(opened) == {"a": 1, "b": 2}
+
+
+def test_a_store_that_starts_after_a_rename_takes_later_files_like_one_that_made_it(opened):
+    rule = "{name: small, check: a < 9, else: hold}"
+    define(opened, "a was b", "b", rules=rule)
+    opened.ingest("v", [ROW | {"a": 1, "b": 2}])
+    assert "not followed" not in define(opened, "a was b", "b", "c", rules=rule)
+    assert "b -> a" not in define(opened, "a was b", "c", rules=rule)
+    opened.fill("v")
+    assert served(opened) == {"a": 1, "c": None}

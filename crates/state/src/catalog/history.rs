@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
 
-use super::{Catalog, authored, index::count_visit, renames::Swaps, watches::holds_rows_of};
+use super::{Catalog, authored, index::count_visit, watches::holds_rows_of};
 use crate::Error;
 
 /// A view whose newest version has another history once a plan is applied, so that its rows go elsewhere.
@@ -55,13 +55,13 @@ pub(super) fn keep_columns(
         .chain(fixed_columns(base))
         .cloned()
         .collect();
-    let swaps = Swaps::of(authored);
-    for (feature, authored) in view.features.iter_mut().zip(&authored.features) {
+    let wanted = first_columns(authored, view);
+    for ((feature, authored), wanted) in view.features.iter_mut().zip(&authored.features).zip(&wanted) {
         let known = base.feature(feature.name.as_str()).filter(|_| !takeovers.contains(&feature.name));
         let renamed = || base.feature(authored.was.as_ref()?.as_str());
         feature.column = match known.or_else(renamed) {
             Some((_, known)) => known.column.clone(),
-            None => free_column(&swaps.first_column(&feature.name), &taken),
+            None => free_column(wanted, &taken),
         };
         taken.insert(feature.column.clone());
     }
@@ -73,6 +73,29 @@ pub(super) fn keep_columns(
             feature.name, feature.column
         ))),
     }
+}
+
+/// The stored column that each feature gets if it is new, and the column is free. That is its name. But if the file uses an old name again,
+/// the columns are as after the rename, so that later files mean the same as in a store that has made it.
+pub(super) fn first_columns(authored: &authored::View, view: &ViewDefinition) -> Vec<Name> {
+    let names = authored.features.iter().map(|feature| &feature.name);
+    let mut taken: BTreeSet<Name> = names.chain(fixed_columns(view)).cloned().collect();
+    let new_names: BTreeMap<&Name, &Name> =
+        authored.features.iter().filter_map(|feature| Some((feature.was.as_ref()?, &feature.name))).collect();
+    let mut columns = Vec::with_capacity(authored.features.len());
+    for feature in &authored.features {
+        let is_used_again = |was: &Name| {
+            view.feature(was.as_str()).is_some() && new_names.get(was).copied() == Some(&feature.name)
+        };
+        let column = match &feature.was {
+            Some(was) if is_used_again(was) => was.clone(),
+            _ if new_names.contains_key(&feature.name) => free_column(&feature.name, &taken),
+            _ => feature.name.clone(),
+        };
+        taken.insert(column.clone());
+        columns.push(column);
+    }
+    columns
 }
 
 /// Whether the new version can use the rows of the old one. This is so if they differ only in the TTL, the retention and how

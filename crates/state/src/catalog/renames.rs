@@ -15,7 +15,7 @@ use crate::Error;
 pub(super) struct Takeovers<'a> {
     /// The features that give up their own values for those of their old name.
     pub(super) followed: BTreeSet<&'a Name>,
-    /// Why a `was` cannot be followed, if the view may have been created with it. Only an unchanged file is accepted then.
+    /// Why a `was` cannot be followed, if an earlier release may have created the view with it. Only an unchanged file is accepted then.
     pub(super) blocked: Option<String>,
     /// The same about a `was` that has been followed before, if the file removes a later feature with the old name.
     pub(super) repeated: Option<String>,
@@ -69,10 +69,10 @@ impl<'a> Takeovers<'a> {
 }
 
 /// The features of a file that swap their names with each other, two or more in a circle, each with its old name.
-pub(super) struct Swaps<'a>(BTreeMap<&'a Name, &'a Name>);
+struct Swaps<'a>(BTreeMap<&'a Name, &'a Name>);
 
 impl<'a> Swaps<'a> {
-    pub(super) fn of(authored: &'a authored::View) -> Self {
+    fn of(authored: &'a authored::View) -> Self {
         let renames =
             authored.features.iter().filter_map(|feature| Some((&feature.name, feature.was.as_ref()?)));
         let mut unvisited: BTreeMap<&Name, &Name> = renames.collect();
@@ -87,12 +87,6 @@ impl<'a> Swaps<'a> {
             swaps.extend(way.into_iter().skip_while(|(name, _)| *name != oldest));
         }
         Self(swaps)
-    }
-
-    /// The stored column that a new feature gets if it is free. Swapped features start as after their swap, so that the file can be
-    /// applied again.
-    pub(super) fn first_column(&self, name: &Name) -> Name {
-        self.0.get(name).copied().unwrap_or(name).clone()
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
         Catalog, aggregates,
         authored::{self, CreatedTime},
         history,
-        renames::{Swaps, Takeovers},
+        renames::Takeovers,
         retention,
     },
 };
@@ -23,6 +23,10 @@ impl Planner<'_> {
     pub(super) fn view(&mut self, authored: &authored::View) -> Result<(), Error> {
         let present = self.catalog.view_versions(&self.project, &authored.name).pop().cloned();
         let mut view = self.resolve_view(authored)?;
+        let columns = history::first_columns(authored, &view);
+        for (feature, column) in view.features.iter_mut().zip(columns) {
+            feature.column = column;
+        }
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
         let features = authored.features.iter();
@@ -148,15 +152,13 @@ impl Planner<'_> {
         if authored.identity.is_none() || ttl.is_some() {
             retention::check(kept_for, ttl)?;
         }
-        let swaps = Swaps::of(authored);
         let mut features = Vec::with_capacity(authored.features.len());
         for feature in &authored.features {
             let data_type: DataType = feature
                 .data_type
                 .parse()
                 .map_err(|cause| Error::Invalid(format!("feature `{}`: {cause}", feature.name)))?;
-            let column = swaps.first_column(&feature.name);
-            features.push(Feature { column, ..Feature::new(feature.name.clone(), data_type) });
+            features.push(Feature::new(feature.name.clone(), data_type));
         }
         check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
         let mut sources = sources(authored, &entity.keys)?;

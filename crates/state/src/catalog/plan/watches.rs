@@ -208,10 +208,17 @@ impl Planner<'_> {
             let former = before?.features.iter().find(|feature| feature.column == *column)?;
             (former.name != *name).then(|| former.name.clone())
         };
-        // If another feature has the old name, only the view itself can tell whether the rename is new.
-        let is_given_up = |was: &Name| of.features.iter().all(|feature| feature.name != *was);
+        // If another feature has or had the old name, only the view itself can tell whether the rename is new.
+        let had = |name: &Name| before.is_some_and(|view| view.feature(name.as_str()).is_some());
+        let is_plain_rename = |name: &Name, was: &Name| {
+            of.features.iter().all(|feature| feature.name != *was) && !(had(name) && had(was))
+        };
         let features = of.features.iter().map(|feature| authored::Feature {
-            was: feature.was.clone().filter(is_given_up).or_else(|| former_name(&feature.name)),
+            was: feature
+                .was
+                .clone()
+                .filter(|was| is_plain_rename(&feature.name, was))
+                .or_else(|| former_name(&feature.name)),
             from: None,
             description: None,
             ..feature.clone()
