@@ -20,7 +20,7 @@ SECTIONS = {
     "lookups": (lookups.run, "Store.get beside redis-py and Feast with Redis (2 minutes)"),
     "frames": (training.frames, "a million labels with 25 features to pandas (half a minute)"),
     "flights": (training.flights, "the flights of 2013, beside Feast on DuckDB (a minute, 9 GB)"),
-    "certificate": (proofs.certificate, "showing that no value comes from the future (2 minutes)"),
+    "certificate": (proofs.certificate, "proving the join of a training set (2 minutes)"),
     "recall": (proofs.recall, "late rows against a thousand training sets (half a minute)"),
     "install": (installation.run, "from a wheel in target/wheels to a verified model (a minute)"),
 }

@@ -42,8 +42,9 @@ def certificate(scratch: Path, scale: float, runs: int) -> Section:
     section = Section(
         "Certificates",
         [
-            "`lineate dataset certify` writes everything that shows that no value of a training set comes from after "
-            "its label. `leaks.py`, a script in that directory, checks it without Lineate. This is one run."
+            "`lineate dataset certify` writes everything that shows that a training set was joined correctly, by the "
+            "times that its rows state. `leaks.py`, a script in that directory, checks it without Lineate. "
+            "This is one run."
         ],
     )
     what = f"checking {rows:,} labels with {views} views of {rows:,} rows"

@@ -123,7 +123,7 @@ pub enum Workload {
     Sql,
     /// A ledger with 10 million edges, and traces in it.
     Lineage,
-    /// Showing that no value of a training set comes from the future.
+    /// Proving the join of a training set.
     Certificate,
     /// Late rows against a thousand training sets.
     Recall,
