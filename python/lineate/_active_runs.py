@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import _wire
 from ._client import Client, warn
-from .errors import NotFoundError, PermissionDeniedError
+from .errors import PermissionDeniedError
 
 if TYPE_CHECKING:
     from .features import Features
@@ -82,21 +82,31 @@ def last_training_sets(client: Client) -> list[str]:
 
 
 def record_rows(client: Client, inputs: Sequence[Any]) -> None:
-    """Makes rows of views and services inputs of the run that has read them, if there is one. Each input is a
-    `RunInput`. One without `up_to_us` stands for all rows that are visible during the run."""
+    """Makes rows of a store inputs of the run that has read them, if there is one. Each input is a
+    `RunInput`. A view or service without `up_to_us` stands for all rows that are visible during the run."""
     if inputs and (run := _reader(client)):
-        try:
-            run._has_read(inputs)
-        except (PermissionDeniedError, NotFoundError) as error:
-            nodes = ", ".join(one.node for one in inputs)
-            warn([], [f"the lineage of {run.node} lacks what it has read of {nodes}: {error.message}"])
+        run._has_read(inputs)
 
 
 def record_lookup(client: Client, features: Features) -> None:
-    """Names the service of a lookup once. A record of the rows would make each lookup wait for a write."""
+    """Names the service of a lookup once. A record of the rows would make each lookup wait for a write. Only what was
+    served in the past needs one, because these rows may not be visible any more."""
     if _open:
         service = "/".join(filter(None, (features._project, features.service)))
-        record_rows(client, [_wire.RunInput(node=f"service:{service}")])
+        if features._at_us is not None and features.mode == "served":
+            record_rows(client, inputs_of_answer(service, features._reply, features._at_us))
+        else:
+            record_rows(client, [_wire.RunInput(node=f"service:{service}")])
+
+
+def inputs_of_answer(service: str, answer: Any, at_us: int) -> list[Any]:
+    """The rows behind the reply to a lookup, or behind the origin of a batch, as messages `RunInput`."""
+    # What was served at an earlier time has the rows of that time, also those that were withdrawn since.
+    times = {answer.read_point_us}
+    if answer.mode == "served" and at_us < answer.as_of_us:
+        # After a correction of the clock, the commit time of `at` is not known here.
+        times = {at_us} if answer.as_of_us == answer.read_point_us else {*times, at_us}
+    return [_wire.RunInput(node=f"service:{service}", up_to_us=min(time, answer.read_point_us)) for time in times]
 
 
 def _reader(client: Client) -> Run | None:

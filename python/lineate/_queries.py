@@ -10,11 +10,16 @@ from . import _wire
 from ._client import Client
 from ._rows import arrow_chunks, described, stored_rows
 from ._view_rows import ViewRows
+from .errors import InvalidError, NotFoundError, PermissionDeniedError
 from .flight import Query
 from .rows import Rows
 
 _JOB = "sql"
 """The job of the runs that stand for queries and other reads of views."""
+
+REFUSALS = (PermissionDeniedError, NotFoundError, InvalidError)
+"""Why a read is not recorded although it has succeeded: another connection made it, it went through a share, its view
+was removed since, or it has too many views for one record."""
 
 
 @dataclass(frozen=True)

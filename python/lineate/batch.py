@@ -12,7 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 
-from . import _pieces, _wire
+from . import _active_runs, _pieces, _wire
 from ._client import Client, warn
 from ._connection import Retry
 from ._needs import converted_labels
@@ -117,14 +117,7 @@ class FeatureBatch(ViewRows):
 
     def _inputs(self) -> Sequence[Any]:
         origin = self._header.origin
-        # What was served at an earlier time has the rows of that time, also those that were withdrawn since.
-        times = {origin.read_point_us}
-        if origin.mode == "served" and origin.at_us < origin.as_of_us:
-            # After a correction of the clock, the commit time of `at` is not known here.
-            times = {origin.at_us} if origin.as_of_us == origin.read_point_us else {*times, origin.at_us}
-        return [
-            _wire.RunInput(node=f"service:{origin.service}", up_to_us=min(time, origin.read_point_us)) for time in times
-        ]
+        return _active_runs.inputs_of_answer(origin.service, origin, origin.at_us)
 
     def _unrecorded_batches(
         self, columns: Sequence[str] | None = None, rows: int = BATCH_ROWS

@@ -77,6 +77,7 @@ class Run:
         self._read_by_queries: set[str] = set()
         self._recorded_reads: set[bytes] = set()
         self._reads_by_node: Counter[str] = Counter()
+        self._refused_reads: set[str] = set()
         self._inputs_when_pushed: Counter[str] = Counter()
         self._parts_read: dict[str, set[str]] = {}
         self._part_parameters: set[str] = set()
@@ -216,13 +217,25 @@ class Run:
             self._add_inputs({node: role})
 
     def _has_read(self, inputs: Sequence[Any]) -> None:
-        """Records a read of views and services. A lookup, or a read after very many others, only names them, which
-        stands for all rows that are visible during the run."""
+        """Records as much of a read as the store accepts, and warns once of each other input."""
+        new = [one for one in inputs if one.node not in self._refused_reads and not self._has_recorded([one])]
+        try:
+            self._record_read(new)
+        except _queries.REFUSALS as error:
+            if len(new) > 1:
+                for one in new:
+                    self._has_read([one])
+            else:
+                self._refused_reads.add(new[0].node)
+                warn((), [f"the lineage of {self.node} lacks what it has read of {new[0].node}: {error.message}"])
+
+    def _record_read(self, inputs: Sequence[Any]) -> None:
+        """A lookup, or a read after very many others, only names its service or view, which stands for all rows that
+        are visible during the run."""
         listed = []
         for one in inputs:
-            if self._has_recorded([one]):
-                continue
-            if one.HasField("up_to_us") and self._reads_by_node[one.node] < _RECORDED_READS:
+            has_known_rows = one.HasField("up_to_us") or one.node.startswith("dataset:")
+            if has_known_rows and self._reads_by_node[one.node] < _RECORDED_READS:
                 listed.append(one)
             elif one.node not in self._inputs:
                 self._add_inputs({one.node: "input"})

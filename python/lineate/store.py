@@ -259,7 +259,8 @@ class Store:
             _add_labels(request, sources)
             preview = Preview(self._client, request, on_progress)
         if (rows := _queries.view_rows_of(labels)) is not None:
-            rows._record_read()
+            # A training set that only gives the labels is no training data of the run.
+            _active_runs.record_rows(rows._client, rows._inputs())
         return preview
 
     def _definition_files(self, definitions: Sequence[Definition | str | os.PathLike[str]]) -> list[Any]:
@@ -854,11 +855,22 @@ class Store:
         rows, run = _queries.view_rows_of(data), runs.active(self)
         if rows is None:
             return self._run_id()
+
+        # A query that cannot be recorded is refused. Other rows are taken with a warning.
+        inputs, is_query = _queries.inputs_in(self._client, rows), isinstance(rows, flight.Query)
         if run:
-            run.inputs(rows)
+            if is_query:
+                run.inputs(rows)
+            else:
+                run._has_read(inputs)
             return run.id
-        inputs = _queries.inputs_in(self._client, rows)
-        return _queries.record(self._client, inputs, target, "").run_id if inputs else ""
+        try:
+            return _queries.record(self._client, inputs, target, "").run_id if inputs else ""
+        except _queries.REFUSALS as error:
+            if is_query:
+                raise
+            warn((), [f"the lineage of `{target}` lacks where these rows were read: {error.message}"])
+            return ""
 
     def register_model(
         self,

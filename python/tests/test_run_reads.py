@@ -12,6 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from lineate import Entity, Service, View, aio, runs
+from program import serving
 
 PRODUCT = Entity("product", {"id": "int64"})
 NOW = dt.datetime.now(dt.UTC)
@@ -200,6 +201,49 @@ def test_rows_that_a_run_pushes_are_no_all_clear(shared, job, is_read_first):
         shared.push(job.mood, query.to_arrow() if is_read_first else query)
     predict(shared, job.mood)
     assert not shared.recall_predictions(job.load).all_clear
+
+
+def test_a_lookup_of_the_past_has_the_loads_that_were_served_then(shared, job):
+    served_at = shared.get(job.reviews, KEYS).as_of
+    shared.withdraw(job.load, yes=True)
+    with shared.run("mood", code=""):
+        assert shared.get(job.reviews, KEYS, at=served_at).to_arrow().column(-1).to_pylist() == [5, 9]
+        shared.ingest(job.mood, SCORES)
+    predict(shared, job.mood)
+    assert not shared.recall_predictions(job.load).all_clear
+
+
+def test_the_labels_of_a_preview_are_an_input_but_no_training_data(shared, job):
+    labelled = shared.training_set(LABELS, job.reviews)
+    with shared.run("train", code="") as run:
+        shared.preview(shared.sql(f"SELECT id, event_timestamp FROM {job.reviews}__dataset"), service=job.mood)
+        model = run.model(job.mood)
+        assert model.datasets == [] and job.load.node in loads_behind(shared, model)
+        labelled.to_arrow()
+        assert run.model(job.mood).datasets == [labelled.name]
+
+
+def test_rows_that_only_another_connection_may_read_are_loaded_with_a_warning(tmp_path):
+    with serving(tmp_path) as server:
+        token = server.client.json("access", "grant", "admin", "--role", "operate")["token"]
+        words = ("--token", token, "access", "grant", "ann", "--role", "write", "--project", "ours")
+        with lineate.connect(server.address, project="theirs", token=token) as theirs:
+            theirs.apply(View("reviews", PRODUCT, {"score": "int64"}, event_time="at"), quiet=True)
+            theirs.ingest("reviews", SCORES)
+            with lineate.connect(server.address, project="ours", token=token) as admin:
+                admin.apply(View("mood", PRODUCT, {"score": "int64"}, event_time="at"), quiet=True)
+            with lineate.connect(server.address, project="ours", token=server.client.json(*words)["token"]) as ours:
+                history = theirs.history("reviews")
+                with pytest.warns(lineate.DataWarning, match="lacks where these rows were read"):
+                    assert ours.ingest("mood", history) == 2
+
+                # In a run, the view that may be named is recorded, and the other one is tried once.
+                both = theirs.sql("SELECT count(*) FROM reviews, ours.mood")
+                with ours.run("mood", code="") as run, pytest.warns(lineate.DataWarning) as said:
+                    both.to_arrow()
+                    assert ours.ingest("mood", history, again=True) == 2
+                (lacking,) = [str(one.message) for one in said if "lacks" in str(one.message)]
+                assert "view:theirs/reviews" in lacking and loads_behind(ours, run) == {"load:ours/l2"}
 
 
 def test_a_model_without_a_training_set_is_told_what_the_process_has_read(shared, job):
