@@ -73,6 +73,7 @@ class Run:
             parameters=_texts(parameters),
         )
         self._message = store._client.change("Runs.Start", request)
+        self._started_us: int = self._message.commit_time_us
         self._inputs: dict[str, str] = {}
         self._read_by_queries: set[str] = set()
         self._recorded_reads: set[bytes] = set()
@@ -235,7 +236,9 @@ class Run:
         listed = []
         for one in inputs:
             has_known_rows = one.HasField("up_to_us") or one.node.startswith("dataset:")
-            if has_known_rows and self._reads_by_node[one.node] < _RECORDED_READS:
+            # Rows from before the run may have been withdrawn since, so the name of their view does not stand for them.
+            is_of_the_past = one.HasField("up_to_us") and one.up_to_us < self._started_us
+            if is_of_the_past or (has_known_rows and self._reads_by_node[one.node] < _RECORDED_READS):
                 listed.append(one)
             elif one.node not in self._inputs:
                 self._add_inputs({one.node: "input"})

@@ -1,6 +1,7 @@
 """A run records the views that it reads, so the lineage of what it makes reaches their files."""
 
 import asyncio
+import copy
 import datetime as dt
 import itertools
 import warnings
@@ -141,6 +142,11 @@ def test_a_batch_of_the_past_has_the_loads_that_were_served_then(shared, job):
     assert loads_behind(shared, made.node) & {job.load.node, later.node} == {job.load.node}
 
 
+def test_a_batch_can_be_copied_although_it_knows_its_store(shared, job):
+    batch = shared.get_batch(job.reviews, KEYS)
+    assert copy.deepcopy([batch])[0].to_arrow() == batch.to_arrow()
+
+
 def test_lookups_name_their_service_once(shared, job):
     with shared.run("mood", code="") as run:
         shared.get(job.reviews, KEYS)
@@ -203,7 +209,9 @@ def test_rows_that_a_run_pushes_are_no_all_clear(shared, job, is_read_first):
     assert not shared.recall_predictions(job.load).all_clear
 
 
-def test_a_lookup_of_the_past_has_the_loads_that_were_served_then(shared, job):
+@pytest.mark.parametrize("recorded_reads", [100, 0])
+def test_a_lookup_of_the_past_has_the_loads_that_were_served_then(shared, job, monkeypatch, recorded_reads):
+    monkeypatch.setattr(runs, "_RECORDED_READS", recorded_reads)
     served_at = shared.get(job.reviews, KEYS).as_of
     shared.withdraw(job.load, yes=True)
     with shared.run("mood", code=""):
