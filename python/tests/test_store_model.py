@@ -575,6 +575,28 @@ def test_corrections_with_a_delay_equal_the_model():
 
 
 @pytest.mark.long
+def test_the_skew_after_a_repair_equals_the_model():
+    """The first load is cut off, so the lookups of the other cards have used no withdrawn row."""
+    shape = {"has_created": False, "has_extra": False}
+    setup = runs.Setup(shape, shape | {"identity": "id"}, "pay__events", "256MiB")
+    rows = [{"card": card, "shop": 71, "time": -4, "pid": "a", "amount": 10 + card} for card in (1, 2, 3, 4)]
+    operations = [
+        OPERATIONS["Load"]("pay", rows[:1], None),
+        OPERATIONS["Push"]("limits", rows),
+        OPERATIONS["Join"](0, "event", "both"),
+        OPERATIONS["Train"]("registered", 0),
+        OPERATIONS["Compare"](0, ["lookups"]),
+        OPERATIONS["Load"]("pay", rows, 0),
+        OPERATIONS["MeasureSkew"]("bank/model3@v1", 0),
+    ]
+
+    run = runs.replay(runs.Run(setup, list(enumerate(operations)), Counter()).text())
+
+    assert run.error is None
+    assert run.effects["MeasureSkew", "counted apart"]
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("has_delay", [False, True])
 def test_migrated_events_equal_the_model(has_delay):
     shape = {"has_created": True, "has_extra": True, "has_delay": has_delay}

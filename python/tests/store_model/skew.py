@@ -1,7 +1,7 @@
 """A monitor's skew is the share of a model's predictions for which its training set would have another value today.
 
-A difference that comes from withdrawn, rewritten or erased rows is counted apart. The logs are so short that all rows
-are sampled.
+A difference that comes from withdrawn, rewritten or erased rows, or from a later replacement, is counted apart. The
+logs are so short that all rows are sampled.
 """
 
 import json
@@ -20,7 +20,7 @@ from .model import Model, Prediction, TrainingSet
 from .operations import operation
 from .session import Session
 
-APART = re.compile(r"(\d+) with \w+ rows are counted apart")
+APART = re.compile(r"(\d+) with (\w+) rows are counted apart")
 
 
 @operation(0, "found skew", "spared a feature")
@@ -53,6 +53,7 @@ class MeasureSkew:
         withdrawn = {write.commit for write in model.withdrawn}
         rewritten = {one.commit for write in model.writes + model.withdrawn for one in write.rewritten}
         used = {one: origins.by_rule(model, one) for one in logged}
+        last_repair = _last_possible_repair(model, stored)
         for column, predictions in differing.items():
             finding = findings[column]
             where = f"{self.version}, {column}: {finding.detail}"
@@ -60,9 +61,12 @@ class MeasureSkew:
             least = sum(not one.precedes_erasure and bool(used[one][column].own & withdrawn) for one in predictions)
             hidden = withdrawn | rewritten
             most = sum(one.precedes_erasure or bool(used[one][column].possible & hidden) for one in predictions)
-            apart = sum(map(int, APART.findall(finding.detail)))
-            if not least <= apart <= most:
-                raise Difference("skew", where, apart, f"{least} to {most} counted apart")
+            by_fate = {fate: int(count) for count, fate in APART.findall(finding.detail)}
+            apart, replaced = sum(by_fate.values()), by_fate.get("replaced", 0)
+            if not least <= apart - replaced <= most:
+                raise Difference("skew", where, apart - replaced, f"{least} to {most} counted apart")
+            if replaced > (before_repair := sum(one.as_of <= last_repair for one in predictions)):
+                raise Difference("skew", where, replaced, f"at most {before_repair} with replaced rows")
             share = (len(predictions) - apart) / (len(logged) - apart) if apart < len(logged) else None
             expect("skew", where, finding.value, pytest.approx(share))
             is_too_high = None not in (share, self.max_skew) and share > self.max_skew
@@ -91,6 +95,16 @@ class MeasureSkew:
 
 def _logged(model: Model, version: str) -> list[Prediction]:
     return [one for one in model.predictions if one.model == version and not one.is_erased]
+
+
+def _last_possible_repair(model: Model, stored: TrainingSet) -> int:
+    """The last commit that can have replaced a withdrawn or rewritten write in a view behind a training set, or 0."""
+    views = {view.name for view in stored.service.sources()}
+    writes = [write for write in model.writes + model.withdrawn if write.view in views]
+    withdrawn = [write for write in writes if write in model.withdrawn]
+    repaired = {write.view for write in writes if write in withdrawn or write.rewritten}
+    commits = [write.commit for write in writes if write.view in repaired]
+    return max(commits + [int(write.withdrawn) for write in withdrawn], default=0)
 
 
 def _served_models(model: Model) -> dict[str, TrainingSet]:
