@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_node::api::LoadedFile;
-use lineate_state::{
-    LoadId,
-    level::Level,
-    meta::{LoadState, Meta},
-};
+use lineate_state::{LoadId, level::Level, meta::Meta};
 use lineate_types::Hash;
+pub(crate) use lineate_watch::fits_in_place;
 
 use crate::{App, Result, blocking, lineage};
 
@@ -53,14 +50,6 @@ pub(crate) fn stated(app: &App, load: LoadId) -> Result<Vec<StatedLoad>> {
     };
     let texts = texts(app, load)?;
     Ok(texts.iter().flat_map(|text| text.split(", ")).map(parse).collect())
-}
-
-/// Whether a later load is about the same period as `load`, and has no events that were still to come then.
-pub(crate) fn fits_in_place(meta: &Meta, load: &LoadState, later: &LoadState) -> bool {
-    let old = meta.event_times_of(load.history, &load.record);
-    let new = meta.event_times_of(later.history, &later.record);
-    let end = old.max.max(meta.clock_corrections().time_of(load.commit_time));
-    new.min <= old.max && (old.min..=end).contains(&new.max)
 }
 
 fn texts(app: &App, load: LoadId) -> Result<Vec<String>> {

@@ -22,6 +22,7 @@ mod pairs;
 #[doc(hidden)]
 pub mod parts;
 mod query;
+mod repairs;
 mod result;
 mod results;
 mod source;
@@ -38,6 +39,8 @@ pub use lineate_training::{Error, Result};
 pub use log_position::LogPosition;
 pub use monitor::Distributions;
 pub use query::{plan_without_tables, views_read};
+#[doc(hidden)]
+pub use repairs::fits_in_place;
 pub use result::{CheckResult, Finding, State};
 pub use results::history;
 pub use watcher::Watcher;

@@ -7,7 +7,7 @@ use lineate_state::meta::{LoadState, Meta};
 use lineate_training::{LoggedLookups, LookupMode, RepeatedLookups, SkewCause, SkewedValue};
 use lineate_types::{HistoryId, MatchMode, TimestampUs};
 
-use crate::Result;
+use crate::{Result, fits_in_place};
 
 /// Among how many later loads the repair of a withdrawn one is searched.
 const SEARCHED_LOADS: usize = 1_000;
@@ -116,16 +116,8 @@ fn commit_times(meta: &Meta, history: HistoryId) -> BTreeSet<TimestampUs> {
             let mut standing = later
                 .map(|(_, load)| load)
                 .filter(|load| load.commit_time != span.at && !withdrawn.has(load.commit_time));
-            commits
-                .extend(standing.find(|load| has_same_period(meta, bad, load)).map(|load| load.commit_time));
+            commits.extend(standing.find(|load| fits_in_place(meta, bad, load)).map(|load| load.commit_time));
         }
     }
     commits
-}
-
-/// Whether a later load overlaps the event times of a bad one, and has no events that were still to come when that was loaded.
-fn has_same_period(meta: &Meta, bad: &LoadState, later: &LoadState) -> bool {
-    let [old, new] = [bad, later].map(|load| meta.event_times_of(load.history, &load.record));
-    let end = old.max.max(meta.clock_corrections().time_of(bad.commit_time));
-    new.min <= old.max && (old.min..=end).contains(&new.max)
 }
