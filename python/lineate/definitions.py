@@ -173,7 +173,8 @@ class View(_Usable):
     rules: Sequence[Rule] = field(default_factory=list)
     """What each new row must meet. Changing them makes no new version."""
     fresh: Duration | None = None
-    """Adds a check that fails if no row has an event time within so long."""
+    """Adds a check that fails if no row has an event time within so long. A mirror of states also passes if it was
+    compared with its source in that time, unless the newest file or table version is older."""
     source: Mapping[str, Any] | None = None
     """Where the server reads its rows, as in a YAML file: `{"connection": "lake", "files": "sales/*.csv"}`. `every`,
     `settle` and `compare` can be a `timedelta`, and `since` a date or a time."""

@@ -139,3 +139,23 @@ def test_a_comparison_with_postgresql_counts_only_for_states(postgresql: Postgre
                 assert freshness(view) == ("passed", f"{COMPARED}; the view last changed moments ago")
             with Followed(store, f"events_{how}", source, N, **EVENTS) as view:
                 assert freshness(view) == ("failed", f"{NO_ROW}; the view last changed moments ago")
+
+
+def test_delta_events_without_ids_and_times_are_fresh_by_their_version(store: lineate.Store, root: Path) -> None:
+    """Such a mirror only follows the versions, since it cannot compare its events."""
+    export = Export(root, "rows", "delta")
+    export.write(ago(MONTH), written=ago(HOUR))
+    with export.mirror(store, UNTIMED_STATES | {"identity": "row"}) as view:
+        state, detail = freshness(view)
+        assert state == "passed" and f"; {export.newest} is 1h old; " in detail
+
+
+def test_a_file_from_the_future_does_not_hide_a_dead_export(store: lineate.Store, root: Path) -> None:
+    export = Export(root, "future", "files")
+    export.write(ago(MONTH), written=ago(-MONTH))
+    with export.mirror(store, STATES) as view:
+        state, detail = freshness(view)
+        assert state == "unknown" and "; the newest file is dated in the future, so write it again; " in detail
+        # Clocks differ a little.
+        export.write(ago(MONTH), written=ago(-HOUR / 60))
+        assert freshness(view)[0] == "passed"

@@ -13,7 +13,7 @@ use lineate_types::{BucketRange, DurationUs, Name, TimestampUs, VersionedName, V
 
 use crate::{CheckResult, Finding, Present, Result, State, blocking, models};
 
-const NOT_LISTED: &str = "its source is not running, or was not listed yet";
+const NOT_LISTED: &str = "its source is not running on this server, or was not listed yet";
 /// A day, an hour, a minute and a second, in microseconds.
 const AGE_UNITS_US: [i64; 4] = [86_400_000_000, 3_600_000_000, 60_000_000, 1_000_000];
 
@@ -133,6 +133,8 @@ impl Mirror {
         (present, at): (Present, TimestampUs),
     ) -> Finding {
         let since = at.saturating_sub(fresh);
+        // Clocks differ a little. A time that is further ahead would hide a dead job until it has passed.
+        let is_in_future = |time: TimestampUs| time > present.now.saturating_add(fresh);
         let has_states = view.identity.is_none();
         let is_compared =
             has_states && self.compared_at.is_some_and(|time| (since..=at).contains(&time.min(present.now)));
@@ -143,6 +145,7 @@ impl Mirror {
             Delivery::Untimed => State::Passed,
             Delivery::NotListed => State::Unknown,
             Delivery::Absent => State::Failed,
+            Delivery::File(time) | Delivery::TableVersion(time) if is_in_future(time) => State::Unknown,
             Delivery::File(time) | Delivery::TableVersion(time) => State::of(time >= since),
         };
 
@@ -161,6 +164,12 @@ impl Mirror {
             Delivery::Untimed => None,
             Delivery::NotListed => Some(NOT_LISTED.to_owned()),
             Delivery::Absent => Some("its source has no data".to_owned()),
+            Delivery::File(time) if is_in_future(time) => {
+                Some("the newest file is dated in the future, so write it again".to_owned())
+            }
+            Delivery::TableVersion(time) if is_in_future(time) => {
+                Some("the newest table version is dated in the future".to_owned())
+            }
             Delivery::File(time) => age_of(time).map(|age| format!("the newest file is {age} old")),
             Delivery::TableVersion(time) => {
                 age_of(time).map(|age| format!("the newest table version is {age} old"))

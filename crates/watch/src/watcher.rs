@@ -196,6 +196,10 @@ impl Watcher {
 
     /// Whether a result depends on a source which has not been reached, and for only a short time. Its check stays due.
     fn is_starting(&self, node: &Node, result: &CheckResult) -> bool {
+        // A follower never lists a source, so its result must not replace that of the leader.
+        if freshness::is_premature(result) && !node.health().log().leads {
+            return true;
+        }
         let (key, term) = ((result.project.clone(), result.check.clone()), node.health().log().term);
         let mut schedule = self.lock();
         let known = schedule.unreached.remove(&key).filter(|(of_term, _)| *of_term == term);

@@ -3,7 +3,9 @@
 use std::convert::Infallible;
 
 use delta_kernel::SnapshotRef;
-use lineate_sources::reader::{Failure, Identity, Progress, Request, RowHistory, RowTiming, Sink};
+use lineate_sources::reader::{
+    Changes as ChangeMode, Failure, Identity, Progress, Request, RowHistory, RowTiming, Sink,
+};
 use lineate_types::TimestampUs;
 
 use super::{
@@ -75,8 +77,8 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         {
             round.read_snapshot(&latest, began.0 / 1_000, RowHistory::Unknown, &mut position, sink)?;
         }
-        // A version whose log entry has expired has no time. It is not recent then.
-        if is_mirror(request)
+        // `fresh` also needs this of a mirror that cannot compare. A version whose log entry has expired has no time, and is not recent.
+        if request.source.changes == Some(ChangeMode::Mirror)
             && let Ok(time_ms) = latest.get_timestamp(&table.engine)
         {
             sink.modified_at(TimestampUs(time_ms.saturating_mul(1_000)))?;
