@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -14,7 +15,8 @@ from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
 from ._times import Time, from_us, to_us
-from .errors import LineateError, UnavailableError
+from .errors import InvalidError, LineateError, UnavailableError, check_texts
+from .loads import Load
 
 _PREDICTIONS = pa.schema(
     {
@@ -144,7 +146,10 @@ class ChangedPredictions:
     """The logged predictions whose features would have been different without some rows, in no particular order."""
 
     predictions: pa.Table
-    """Has their ids, times, models, keys and outputs, and each feature as `served.NAME` and `corrected.NAME`."""
+    """Has their ids, times, models, keys and outputs, and each feature as `served.NAME` and `corrected.NAME`.
+
+    Each has at least one certain change. `undecided_features` names the features whose corrected values are unknown.
+    """
     undecided: pa.Table
     """Those that cannot be recomputed, with the same columns. `reason` says why, and unknown values are null."""
     searched: int
@@ -152,7 +157,7 @@ class ChangedPredictions:
     incomplete: list[str]
     """Why further predictions may have been different, such as a model that learned from the rows."""
     warnings: list[str] = dataclasses.field(default_factory=list)
-    """What was assumed about the replacement, such as that there is none. Each is also shown as a `DataWarning`."""
+    """What was assumed, such as that a load has no replacement. Each is also shown as a `DataWarning`."""
 
     @property
     def all_clear(self) -> bool:
@@ -190,9 +195,9 @@ def explain(client: Client, prediction_id: str, model: str) -> Explanation:
     return _read(Explanation, document | times | {"features": features})
 
 
-def recall(client: Client, node: str, since_us: int | None) -> RecalledPredictions:
+def recall(client: Client, node: str | Load | Iterable[str | Load], since_us: int | None) -> RecalledPredictions:
     """Begins again while the server is unavailable."""
-    request = _wire.RecallPredictionsRequest(node=client.node(node), since_us=since_us)
+    request = _request(client, node, since_us)
     retry = Retry(client.connection)
     while True:
         try:
@@ -201,9 +206,11 @@ def recall(client: Client, node: str, since_us: int | None) -> RecalledPredictio
             retry.wait_if_unavailable(error)
 
 
-def changed(client: Client, node: str, since_us: int | None, on_progress: Progress | None) -> ChangedPredictions:
+def changed(
+    client: Client, node: str | Load | Iterable[str | Load], since_us: int | None, on_progress: Progress | None
+) -> ChangedPredictions:
     """Begins again while the server is unavailable."""
-    request = _wire.RecallPredictionsRequest(node=client.node(node), since_us=since_us)
+    request = _request(client, node, since_us)
     retry = Retry(client.connection)
     with shown(on_progress) as report:
         while True:
@@ -211,6 +218,21 @@ def changed(client: Client, node: str, since_us: int | None, on_progress: Progre
                 return _receive_changed(client, request, report)
             except LineateError as error:
                 retry.wait_if_unavailable(error)
+
+
+def _request(client: Client, node: str | Load | Iterable[str | Load], since_us: int | None) -> Any:
+    named = [node] if isinstance(node, str | bytes | Load) or not isinstance(node, Iterable) else list(node)
+    if not named:
+        raise InvalidError("name at least one load")
+    nodes = []
+    for one in named:
+        name = one.node if isinstance(one, Load) else one
+        check_texts(node=name)
+        nodes.append(client.node(name))
+    # Earlier servers only know the field for a single node.
+    if len(nodes) == 1:
+        return _wire.RecallPredictionsRequest(node=nodes[0], since_us=since_us)
+    return _wire.RecallPredictionsRequest(nodes=nodes, since_us=since_us)
 
 
 def _receive_changed(client: Client, request: Any, report: Progress) -> ChangedPredictions:

@@ -1087,25 +1087,25 @@ class Store:
         return explanations.explain(self._client, prediction_id, _node(model) if model else "")
 
     def recall_predictions(
-        self, node: str | Load, *, since: TimeLike | None = None
+        self, node: str | Load | Iterable[str | Load], *, since: TimeLike | None = None
     ) -> explanations.RecalledPredictions:
-        """The logged predictions that used a load such as `load:l2`, also after its withdrawal. See `explain`.
+        """The logged predictions that used a load such as `load:l2`, or any of a list of loads. See `explain`.
 
-        With `view:NAME`, it is about all rows of the view that arrived after `since`.
+        The loads can be withdrawn. With `view:NAME`, it is about all rows of the view that arrived after `since`.
         """
-        node = node.node if isinstance(node, Load) else node
-        check_texts(node=node)
         return explanations.recall(self._client, node, to_us(since))
 
     def changed_predictions(
-        self, node: str | Load, *, since: TimeLike | None = None, on_progress: Progress | None = None
+        self,
+        node: str | Load | Iterable[str | Load],
+        *,
+        since: TimeLike | None = None,
+        on_progress: Progress | None = None,
     ) -> explanations.ChangedPredictions:
-        """The logged predictions whose features would have been different without a load, with the corrected values.
+        """The logged predictions that got wrong features from a load or a list of loads, with the corrected values.
 
-        If the load was replaced, its replacement counts as if it had come in its place.
+        These are the values without the named and the withdrawn loads, and with each replacement in its load's place.
         """
-        node = node.node if isinstance(node, Load) else node
-        check_texts(node=node)
         return explanations.changed(self._client, node, to_us(since), on_progress)
 
     def verify(

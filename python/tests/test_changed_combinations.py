@@ -124,6 +124,100 @@ def test_a_load_that_hid_an_erased_row_is_not_cleared(shop: Shop, service, featu
     assert shop.changed(bad, f"{service}__{feature}") == ({}, ["a1"])
 
 
+WINDOWS_BY_PLACE = """\
+project: shop
+views:
+  - name: paid
+    entity: thing
+    event_time: at
+    identity: []
+    features: [{name: place, type: int64}, {name: x, type: %s}]
+  - {name: w, entity: place, events: paid, aggregates: [%s]}
+services: [{name: w, features: ["w.*"], on_demand: [{name: twice, expression: 2 * w__x_30d}]}]
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "aggregates", "wanted"),
+    [
+        ("int64", "{name: x, sum: x, over: [30d]}", ({"a1": 20}, [])),
+        ("float64", "{name: x, sum: x, over: [30d]}", ({"a1": 20}, [])),
+        ("int64", "{name: x, max: x, over: [30d]}", ({}, ["a1"])),
+        ("int64", "{name: x, avg: x, over: [30d]}", ({}, ["a1", "a2"])),
+        ("int64", "{name: x, avg: x, over: [30d]}, {name: n, count: '*', over: [30d]}", ({"a1": 20}, [])),
+    ],
+)
+def test_an_erasure_undecides_only_the_windows_that_it_could_change(
+    shop: Shop, kind: str, aggregates: str, wanted: tuple[dict[str, int], list[str]]
+) -> None:
+    def load(*rows: tuple[int, int, int], **options: Any) -> str:
+        named = [{"id": key, "at": NOW - timedelta(days=2), "place": place, "x": x} for key, place, x in rows]
+        return shop.store.ingest("paid", named, **options).node
+
+    shop.store.apply(WINDOWS_BY_PLACE % (kind, aggregates), quiet=True)
+    load((9, 3, 50))
+    bad = load((1, 1, 999), (2, 2, 10))
+    shop.score("a", "w", "place")
+    load((1, 1, 10), (2, 2, 10), replace=bad, yes=True)
+    shop.run("erase", "--entity", "thing=9", "--order", "ticket", "--yes")
+    assert shop.changed(bad, "twice") == wanted
+
+
+def test_a_window_that_has_lost_an_event_is_undecided_only_if_it_has_used_the_load(shop: Shop) -> None:
+    shop.load("visits", 3, {8: 1, 9: 2})
+    bad = shop.load("visits", 2, {1: 1})
+    shop.score("a", "crowds", "place")
+    shop.run("erase", "--entity", "thing=8", "--entity", "thing=9", "--order", "ticket", "--yes")
+    assert shop.changed(bad, "guests__total_30d") == ({}, ["a1"])
+
+
+def test_an_erasure_leaves_the_predictions_after_a_withdrawal_clear(shop: Shop) -> None:
+    shop.load("visits", 5, {1: 1, 2: 2})
+    bad = shop.load("visits", 2, {1: 3})
+    shop.score("before", "latest")
+    shop.store.withdraw(bad, yes=True)
+    shop.score("after", "latest")
+    shop.run("erase", "--entity", "place=3", "--order", "ticket", "--yes")
+    for found in (shop.store.recall_predictions(bad), shop.store.changed_predictions(bad)):
+        assert sorted(found.undecided["prediction_id"].to_pylist()) == ["before1", "before2"]
+
+
+@pytest.mark.parametrize("is_stamped_anew", [False, True])
+def test_a_repair_with_new_created_times_gives_no_all_clear(shop: Shop, is_stamped_anew: bool) -> None:
+    def export(days: int, known: datetime, n: int, **options: Any) -> str:
+        rows = [{"id": 1, "at": NOW - timedelta(days=days), "known": known, "n": n}]
+        return shop.store.ingest("v", rows, **options).node
+
+    shop.define("created_time: known")
+    export(2, NOW - timedelta(days=1), 10)
+    bad = export(1, NOW, 10)
+    shop.score("a")
+    export(1, datetime.now(UTC) if is_stamped_anew else NOW, 20, replace=bad, yes=True)
+    # Compactions merge these later created times with those of the repair.
+    for _ in range(14):
+        export(0, datetime.now(UTC), 30)
+    shop.score("b")
+    assert shop.changed(bad) == (({}, ["a1"]) if is_stamped_anew else ({"a1": 20}, []))
+    assert ("by a new export" in str(shop.store.changed_predictions(bad).incomplete)) == is_stamped_anew
+
+
+def test_verify_names_an_erasure_beside_a_retention_of_rows_that_were_never_read(shop: Shop) -> None:
+    definitions = WINDOWS_BY_PLACE % ("int64", "{name: x, sum: x, over: [30d]}")
+    shop.store.apply(definitions, quiet=True)
+    for days in (200, 2):
+        shop.store.ingest("paid", [{"id": key, "at": NOW - timedelta(days=days), "place": 1, "x": 1} for key in (1, 2)])
+    shop.store.training_set([{"place": 1, "event_timestamp": NOW}], "w", name="t")
+    shop.run("erase", "--entity", "thing=2", "--order", "ticket", "--yes")
+    shop.store.apply(definitions.replace("identity: []", "identity: []\n    retention: 60d"), quiet=True, yes=True)
+    deadline = time.monotonic() + DEADLINE_S
+    while shop.store.history("paid").to_arrow().num_rows > 1:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    command = [binary(), "--addr", shop.store.address, "dataset", "verify", "t"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+    assert "an erasure removed events" in " ".join((done.stdout + done.stderr).split())
+
+
 def test_a_right_value_that_a_retention_has_removed_is_undecided(shop: Shop) -> None:
     shop.define()
     shop.load("v", 90, {1: 10})

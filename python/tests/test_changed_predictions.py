@@ -112,18 +112,116 @@ def test_a_backtest_is_corrected_in_its_own_mode(store):
 
 
 @pytest.mark.parametrize("days", [2, 10], ids=["read the load", "missed the replacement"])
-def test_the_values_of_an_outdated_refresh_are_undecided(store, days):
+def test_an_outdated_refresh_is_undecided_until_it_is_repeated(server, store, days):
     bad = load(store, days, {2: 999})
     store.refresh("recent")
     score(store, "a", "derived")
     load(store, 2, {2: 21}, replace=bad)
+
+    with pytest.warns(lineate.DataWarning, match="1 of the changed predictions also have features"):
+        found = store.changed_predictions(bad)
+    (changed,) = found.predictions.to_pylist()
+    names = ("prediction_id", "reason", "corrected.people__income", "corrected.recent__top", "undecided_features")
+    assert [changed[name] for name in names] == ["a2", None, 21, None, ["recent__top"]]
+    assert sorted(found.undecided["prediction_id"].to_pylist()) == ["a1", "a3"]
+    (printed,) = server.client.json("recall", bad.node, "--predictions", "--changed")["predictions"]
+    assert (printed["features"], printed["undecided_features"]) == (["people__income", "recent__top"], ["recent__top"])
+
     store.refresh_outdated()
     score(store, "after", "derived")
-    found = store.changed_predictions(bad)
-    undecided = found.undecided.sort_by("prediction_id").to_pydict()
-    assert (found.predictions.num_rows, undecided["prediction_id"]) == (0, ["a1", "a2", "a3"])
-    assert undecided["corrected.people__income"] == [10, 21, 30]
-    assert undecided["corrected.recent__top"] == [None] * 3
+    assert corrected(store, bad, "recent__top") == [("a2", 21)]
+
+
+@pytest.mark.parametrize(("days", "is_decided"), [(3, False), (10, True)], ids=["read", "not read"])
+@pytest.mark.parametrize("route", ["ingest", "push"])
+def test_a_repeated_refresh_that_has_read_newer_rows_stays_undecided(store, route, days, is_decided):
+    bad = load(store, 2, {2: 999})
+    store.refresh("recent")
+    score(store, "a", "derived")
+    getattr(store, route)("people", [{"id": 2, "at": NOW - timedelta(days=days), "income": 500}])
+    load(store, 2, {2: 21}, replace=bad)
+    store.refresh_outdated()
+    (changed,) = store.changed_predictions(bad).predictions.to_pylist()
+    wanted = (21, None) if is_decided else (None, ["recent__top"])
+    assert (changed["corrected.recent__top"], changed["undecided_features"]) == wanted
+
+
+def test_a_key_that_only_the_repeated_refresh_has_ends_with_the_next_refresh(store):
+    bad = load(store, 10, {2: 999})
+    store.refresh("recent", at=NOW - timedelta(days=7))
+    score(store, "a", "derived")
+    store.refresh("recent")
+    score(store, "b", "derived")
+    load(store, 10, {1: 11, 2: 21}, replace=bad)
+    store.refresh_outdated()
+    assert corrected(store, bad, "recent__top") == [("a1", 11), ("a2", 21), ("b1", None), ("b2", None)]
+
+
+@pytest.fixture
+def bad_nights(store):
+    """Customer 1 is wrong on both nights, customer 2 on the first, and customer 3 on the second."""
+    bad = [load(store, 3, {1: 900, 2: 900}), load(store, 2, {1: 800, 3: 800})]
+    score(store, "a", "windows", {"status": [0, 0, 0]})
+    return bad
+
+
+def test_several_loads_are_corrected_together(server, store, bad_nights):
+    first, second = bad_nights
+    load(store, 3, {1: 1, 2: 1}, replace=first)
+    load(store, 2, {1: 2, 3: 2}, replace=second)
+
+    assert corrected(store, bad_nights, "rest") == [("a1", 13), ("a2", 21), ("a3", 32)]
+    assert corrected(store, first, "rest") == [("a1", 13), ("a2", 21)]
+    assert corrected(store, second, "rest") == [("a1", 13), ("a3", 32)]
+    assert store.recall_predictions([first, second.node]).predictions.num_rows == 3
+    for options in (["--predictions"], ["--predictions", "--changed"]):
+        assert len(server.client.json("recall", first.node, second.node, *options)["predictions"]) == 3
+    with pytest.raises(lineate.InvalidError, match="at least one load"):
+        store.changed_predictions([])
+
+
+def test_a_load_that_is_neither_named_nor_withdrawn_still_counts(store, bad_nights):
+    assert corrected(store, bad_nights[0], "rest") == [("a1", 810), ("a2", 20)]
+    assert corrected(store, bad_nights, "rest") == [("a1", 10), ("a2", 20), ("a3", 30)]
+
+
+def test_one_file_can_replace_several_loads(store, bad_nights, tmp_path):
+    rows = {"id": [1, 1], "at": [NOW - timedelta(days=days) for days in (3, 2)], "income": [1, 2]}
+    pq.write_table(pa.table(rows), tmp_path / "both.parquet")
+    for bad in bad_nights:
+        store.ingest("people", tmp_path / "both.parquet", replace=bad, yes=True)
+    assert corrected(store, bad_nights[1], "rest") == [("a1", 13), ("a3", 30)]
+
+
+def test_withdrawn_pushes_are_left_out_as_well(store):
+    since = datetime.now(UTC)
+    store.push("people", [{"id": key, "at": NOW - timedelta(days=3), "income": 900} for key in (1, 2)])
+    bad = load(store, 2, {1: 800})
+    score(store, "a", "windows", {"status": [0, 0, 0]})
+    store.withdraw("view:people", since=since, until=datetime.now(UTC), yes=True)
+    assert corrected(store, bad, "rest") == [("a1", 10)]
+
+
+def test_the_replacements_in_a_period_count(store):
+    since = datetime.now(UTC)
+    bad = [load(store, days, {1: 900, 2: days}) for days in (3, 2)]
+    score(store, "a", "windows", {"status": [0, 0, 0]})
+    load(store, 3, {1: 1, 2: 3}, replace=bad[0])
+    assert "no replacement for 1 of the loads" in str(store.changed_predictions("view:people", since=since).warnings)
+
+    load(store, 2, {1: 1, 2: 2}, replace=bad[1])
+    found = store.changed_predictions("view:people", since=since)
+    assert (found.corrected.select(["id", "rest"]).to_pylist(), found.warnings) == ([{"id": 1, "rest": 12}], [])
+
+
+def test_a_backtest_is_decided_however_many_commits_it_has(store):
+    log = store.log_predictions("risk@v1")
+    for hours in range(140):
+        log.add(store.get("scoring", {"id": 1}, at=NOW - timedelta(days=10, hours=hours)), 0.5)
+        log.flush()
+    log.close()
+    found = store.recall_predictions("load:l1")
+    assert (found.predictions.num_rows, found.undecided.num_rows) == (140, 0)
 
 
 def test_a_model_that_learned_from_the_load_prevents_the_all_clear(store):

@@ -80,7 +80,19 @@ impl Client {
         node: &str,
         since_us: Option<i64>,
     ) -> Result<impl Stream<Item = Result<RecalledPredictions>> + use<>> {
-        let request = RecallPredictionsRequest { node: self.node(node), since_us };
+        self.recall_predictions_of(&[node], since_us).await
+    }
+
+    /// Like [`Self::recall_predictions`], for several nodes together.
+    ///
+    /// # Errors
+    /// Those of [`Self::recall_predictions`], or the server is too old for several nodes.
+    pub async fn recall_predictions_of(
+        &self,
+        nodes: &[&str],
+        since_us: Option<i64>,
+    ) -> Result<impl Stream<Item = Result<RecalledPredictions>> + use<>> {
+        let request = self.recall_request(nodes, since_us);
         let retry = self.retry();
         let mut failures = retry.begin();
         loop {
@@ -101,7 +113,19 @@ impl Client {
         node: &str,
         since_us: Option<i64>,
     ) -> Result<impl Stream<Item = Result<ChangedPredictionsPart>> + use<>> {
-        let request = RecallPredictionsRequest { node: self.node(node), since_us };
+        self.changed_predictions_of(&[node], since_us).await
+    }
+
+    /// Like [`Self::changed_predictions`], for several nodes together.
+    ///
+    /// # Errors
+    /// Those of [`Self::recall_predictions_of`].
+    pub async fn changed_predictions_of(
+        &self,
+        nodes: &[&str],
+        since_us: Option<i64>,
+    ) -> Result<impl Stream<Item = Result<ChangedPredictionsPart>> + use<>> {
+        let request = self.recall_request(nodes, since_us);
         let retry = self.retry();
         let mut failures = retry.begin();
         loop {
@@ -109,6 +133,17 @@ impl Client {
             match Live::begin(explanations.changed_predictions(request.clone())).await {
                 Ok(parts) => return Ok(parts.into_stream()),
                 Err(error) => retry.pause_or_fail(&mut failures, error).await?,
+            }
+        }
+    }
+
+    /// Earlier servers only know the field for a single node.
+    fn recall_request(&self, nodes: &[&str], since_us: Option<i64>) -> RecallPredictionsRequest {
+        match nodes {
+            [node] => RecallPredictionsRequest { node: self.node(node), since_us, nodes: Vec::new() },
+            _ => {
+                let nodes = nodes.iter().map(|node| self.node(node)).collect();
+                RecallPredictionsRequest { node: String::new(), since_us, nodes }
             }
         }
     }

@@ -70,7 +70,7 @@ pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncomp
 #[doc(hidden)]
 pub use repeat::{
     Amendment, InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode,
-    RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows,
+    RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows, visit_ranks_after,
 };
 pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,

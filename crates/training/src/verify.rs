@@ -20,6 +20,7 @@ use crate::{
     create::{blob_name, histories},
     join::{Hashed, Join},
     parts::refuse_parts,
+    repeat::oldest_event_time,
     split::Split,
     targets::{TargetJoin, TargetPlan, with_targets},
     worker::Worker,
@@ -345,22 +346,35 @@ fn check_rows_are_kept(
 
 /// Says how a view has lost rows that a training set may have been made from. They were read at some time after its snapshot.
 fn lost_rows(node: &Node, dataset: &DatasetState, view: &ViewDefinition) -> Option<Error> {
-    let DatasetState { version, draft: CreateDataset { project, name, snapshot, parts, .. }, .. } = dataset;
+    let DatasetState {
+        version,
+        draft: CreateDataset { project, name, snapshot, parts, label_times, .. },
+        ..
+    } = dataset;
     let dataset = format!("{project}/{name}@v{version}");
     let removal = node.rows().read().history(view.read_history()).and_then(|history| history.removal);
-    if let Some(removal) = removal.filter(|removal| removal.at > *snapshot) {
-        return Some(Error::RowsRemoved { dataset, view: view.to_string(), before: removal.before });
+    let removed_before = removal.filter(|removal| removal.at > *snapshot).map(|removal| removal.before);
+    let removed = removed_before.map(|before| Error::RowsRemoved {
+        dataset: dataset.clone(),
+        view: view.to_string(),
+        before,
+    });
+
+    // A retention that has only removed rows which no label could read must not hide an erasure.
+    let oldest_read = label_times.map_or(TimestampUs::MIN, |labels| oldest_event_time(view, labels.min));
+    if removed_before.is_some_and(|before| oldest_read < before) {
+        return removed;
     }
+
     // Only the labels of the erased keys read such rows. The training set has them until the erasure reaches it, and parts keep them.
     let only_unfinished = parts.is_none()
         && view.aggregates().is_none()
         && node.erasures().row_eraser().foreign_keys(view).is_empty();
-    let erased_at =
-        erasure_since(node, view.recorded_history(), *snapshot, only_unfinished, &[]).transpose()?;
-    Some(erased_at.map_or_else(
-        |error| error,
-        |erased_at| Error::EventsErased { dataset, view: view.to_string(), erased_at },
-    ))
+    match erasure_since(node, view.recorded_history(), *snapshot, only_unfinished, &[]) {
+        Ok(Some(erased_at)) => Some(Error::EventsErased { dataset, view: view.to_string(), erased_at }),
+        Ok(None) => removed,
+        Err(error) => Some(error),
+    }
 }
 
 /// Returns the time of the first erasure that has removed rows of a history after a commit time. Those with the numbers in `except`

@@ -205,7 +205,7 @@ fn named(cells: impl ExactSizeIterator<Item = Cell>) -> Cell {
 /// The first predictions that depend on a load. The search ends when there are enough.
 async fn recalled(visit: &Visit) -> Result<Page> {
     let node = visit.field("load").trim();
-    let request = RecallPredictionsRequest { node: node.to_owned(), since_us: None };
+    let request = RecallPredictionsRequest { node: node.to_owned(), ..RecallPredictionsRequest::default() };
     let mut parts = explain::recall_predictions(&visit.app, request).await?;
     let (mut sure, mut undecided): (Vec<Prediction>, Vec<Prediction>) = Default::default();
     let (mut summary, mut open) = (None, 0);

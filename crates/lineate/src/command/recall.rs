@@ -24,6 +24,7 @@ Examples:
   lineate recall view:weather --since 2026-01-31T00:00:00Z       all rows since then
   lineate recall load:l7 --predictions                           the logged predictions that used its rows
   lineate recall load:l7 --predictions --changed --output a.csv  those with wrong values
+  lineate recall load:l7 load:l9 --predictions --changed         those that either load has harmed
 
 Stored training sets never change. This lists those that would get other values from these rows if they were made again, and the \
 models that were trained on them. Whatever the rows reach only through a derived view, a fill, held rows, a query or a run is listed \
@@ -32,7 +33,7 @@ as possibly affected.
 With --predictions, it lists those that depend on the rows by the rule of `lineate explain`, also after a withdrawal. Those of which the \
 store cannot tell follow, each with the reason.
 
-With --changed, it repeats their lookups as if the rows had never come, and their replacement had come in their place. --output writes \
+With --changed, it repeats their lookups as if these rows and all withdrawn ones had never come, and their replacements had come in their places. --output writes \
 the keys, outputs, and served and corrected features of the changed and the undecided predictions. `ingest --replace` names a \
 replacement, also after a withdrawal. So does a source that reads the repair of a withdrawn file from the same path. \
 Without one, the corrected values also lack the right rows of the load.";
@@ -41,9 +42,9 @@ Without one, the corrected values also lack the right rows of the load.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// load:lN, b3:HEX of a batch of pushed rows or of its offsets, or view:[PROJECT/]NAME for all of its rows
-    #[arg(value_name = "NODE")]
-    node: String,
+    /// load:lN, b3:HEX of a batch of pushed rows or of its offsets, or view:[PROJECT/]NAME for all of its rows. With --predictions, name one or more
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
     /// Only rows of the view that arrived after this time
     #[arg(long, value_name = "TIME", value_parser = cli::time)]
     since: Option<TimestampUs>,
@@ -62,10 +63,11 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { node, since, predictions, changed, destination } = arguments;
+    let Arguments { nodes, since, predictions, changed, destination } = arguments;
+    let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
     let file = destination.file();
     if changed {
-        return recall_predictions::changed::run(&node, since, file, client, output)
+        return recall_predictions::changed::run(&nodes, since, file, client, output)
             .await
             .map(|()| Outcome::Done);
     }
@@ -73,10 +75,15 @@ pub(crate) async fn run(
         return Err(Error::Usage("--output needs --predictions --changed".to_owned()));
     }
     if predictions {
-        return recall_predictions::run(&node, since, client, output).await.map(|()| Outcome::Done);
+        return recall_predictions::run(&nodes, since, client, output).await.map(|()| Outcome::Done);
     }
+    let [node] = nodes.as_slice() else {
+        return Err(Error::Usage(
+            "several loads need --predictions; for training sets, recall each load, or their view with --since".to_owned(),
+        ));
+    };
     let mut bar = Bar::saying("comparing");
-    let recalled = client.recall(&node, since.map(|since| since.0), |progress| bar.show(&progress)).await?;
+    let recalled = client.recall(node, since.map(|since| since.0), |progress| bar.show(&progress)).await?;
     drop(bar);
     output.report(&recalled)?;
     Ok(Outcome::Done)

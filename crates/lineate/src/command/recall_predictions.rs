@@ -28,6 +28,9 @@ use crate::{
 const SPOOLED_BYTES: usize = 16 << 20;
 const SEARCHING: &str = "searching predictions";
 
+/// A message, and the undecided features of each of its `predictions`. Only a search for changes has these.
+type Listed = (RecalledPredictions, Vec<Vec<String>>);
+
 /// What a finished search has found.
 struct Totals {
     sure: u64,
@@ -42,19 +45,20 @@ struct List {
 }
 
 pub(super) async fn run(
-    node: &str,
+    nodes: &[&str],
     since: Option<TimestampUs>,
     client: &Client,
     output: &mut Output,
 ) -> Result<(), Error> {
     let bar = Bar::saying(SEARCHING);
-    let parts = client.recall_predictions(node, since.map(|since| since.0)).await?;
-    print(parts.map_err(Error::from), "used these rows", bar, output).await
+    let parts = client.recall_predictions_of(nodes, since.map(|since| since.0)).await?;
+    let parts = parts.map_ok(|part| (part, Vec::new())).map_err(Error::from);
+    print(parts, "used these rows", bar, output).await
 }
 
 /// `finding` says what holds for the predictions that are not undecided.
 async fn print(
-    parts: impl Stream<Item = Result<RecalledPredictions, Error>>,
+    parts: impl Stream<Item = Result<Listed, Error>>,
     finding: &str,
     bar: Bar,
     output: &mut Output,
@@ -64,17 +68,17 @@ async fn print(
     let (mut sure, mut undecided, mut summary) = (List::default(), List::default(), None);
     let mut waiting = SpooledTempFile::new(SPOOLED_BYTES);
     let mut opening = if is_json { "{\n  \"predictions\": [" } else { "" };
-    while let Some(part) = parts.try_next().await? {
+    while let Some((part, undecided_features)) = parts.try_next().await? {
         if !part.predictions.is_empty() {
             // It would be drawn between the lines.
             bar = None;
             output.text(&format!(
                 "{}{}",
                 std::mem::take(&mut opening),
-                sure.lines(&part.predictions, is_json)
+                sure.lines(&part.predictions, &undecided_features, is_json)
             ))?;
         }
-        waiting.write_all(undecided.lines(&part.undecided, is_json).as_bytes())?;
+        waiting.write_all(undecided.lines(&part.undecided, &[], is_json).as_bytes())?;
         if let Some((bar, progress)) = bar.as_mut().zip(part.progress) {
             bar.show(&progress);
         }
@@ -130,18 +134,33 @@ impl Totals {
 
 impl List {
     /// The text of further entries.
-    fn lines(&mut self, predictions: &[Prediction], is_json: bool) -> String {
+    fn lines(
+        &mut self,
+        predictions: &[Prediction],
+        undecided_features: &[Vec<String>],
+        is_json: bool,
+    ) -> String {
         let mut lines = String::new();
-        for Prediction { prediction_id, as_of_us, model, features, reason } in predictions {
+        for (position, prediction) in predictions.iter().enumerate() {
+            let Prediction { prediction_id, as_of_us, model, features, reason } = prediction;
+            let undecided = undecided_features.get(position).map_or(&[][..], Vec::as_slice);
             let as_of = number::time(*as_of_us);
             if is_json {
                 let mut entry = json!({"prediction_id": prediction_id, "as_of": as_of, "model": model, "features": features});
                 if !reason.is_empty() {
                     entry["reason"] = json!(reason);
                 }
+                if !undecided.is_empty() {
+                    entry["undecided_features"] = json!(undecided);
+                }
                 lines += if self.count == 0 { "\n    " } else { ",\n    " };
                 lines += &json_text(&entry, false);
             } else {
+                let marked = |name: &String| match undecided.contains(name) {
+                    true => format!("{name} (undecided)"),
+                    false => name.clone(),
+                };
+                let features: Vec<String> = features.iter().map(marked).collect();
                 lines +=
                     &plain(&format!("{prediction_id}  {as_of}  {model}  {}  {reason}", features.join(", ")));
                 lines.push('\n');

@@ -72,7 +72,9 @@ impl Fixture {
             let answer = self.json(target, line);
             match question["rows"].as_str() {
                 Some(rows) => {
-                    assert_eq!(self.place.read("out.ndjson"), rows, "{line}");
+                    // The table of changed predictions has gained a last column.
+                    let written = self.place.read("out.ndjson").replace(r#","undecided_features":null"#, "");
+                    assert_eq!(written, rows, "{line}");
                     fs::remove_file(self.path("out.ndjson")).expect("removes");
                 }
                 None => assert_has(&answer, &question["answer"], line),

@@ -1,27 +1,23 @@
 //! Follows the rows of a recall down the lineage, to the rows of views that lookups can have used, and to models.
 
 mod amendments;
+mod start;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::RangeInclusive,
-};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use lineate_ledger::{Record, record::Kind};
 use lineate_node::impact::{self, Doubt, Impact, Origin, Reached, Verdict};
-use lineate_proto::v1::{RecallPredictionsRequest, RecallRequest};
-use lineate_state::{
-    catalog::watches::holds_rows_of,
-    command::WithdrawnRows,
-    meta::{Meta, Withdrawal},
-};
-use lineate_training::Corrections;
-use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition, WithdrawnSpan};
+use lineate_proto::v1::RecallPredictionsRequest;
+use lineate_state::{catalog::Catalog, meta::Meta};
+use lineate_types::{Hash, HistoryId, ServiceDefinition, TimestampUs, ViewDefinition};
 
-use crate::{App, Result, lineage};
+use crate::{App, Result};
 pub(super) use amendments::Amendments;
+use start::Start;
+pub(super) use start::nodes_of;
 
 /// The rows of a recall, and those that were computed from them.
+#[derive(Clone, Default)]
 pub(super) struct Reach {
     histories: BTreeMap<HistoryId, ReachedRows>,
     /// The models that were made from the rows, or may have been, by `project/name@vN`. Removed ones have made decisions, too.
@@ -31,6 +27,7 @@ pub(super) struct Reach {
 }
 
 /// The reached rows of one history.
+#[derive(Clone)]
 pub(super) struct ReachedRows {
     /// All its loads, also those that are not reached, by their commit times.
     loads: BTreeMap<TimestampUs, Verdict>,
@@ -40,16 +37,10 @@ pub(super) struct ReachedRows {
     pushes: Vec<(RangeInclusive<TimestampUs>, Verdict)>,
     /// The time of day at which the first of the rows was committed.
     pub(super) since: TimestampUs,
+    /// The time of day from which lookups see none of the rows, because all are withdrawn.
+    pub(super) until: TimestampUs,
     /// Whether an erasure may have taken some of them.
     pub(super) has_erased: bool,
-}
-
-/// Where the walk of a recall starts.
-struct Start {
-    records: BTreeSet<Hash>,
-    /// The histories whose pushed rows with these commit times are meant.
-    pushed_to: BTreeSet<HistoryId>,
-    commits: RangeInclusive<TimestampUs>,
 }
 
 impl Reach {
@@ -64,17 +55,17 @@ impl Reach {
         let mut reach =
             Self { histories: BTreeMap::new(), models: BTreeMap::new(), incomplete: impact.incomplete() };
         reach.add_models(&impact);
-        // No record leads from rows that are not sealed yet to the runs that name their view. The walk of a withdrawal finds these.
-        if let Some(unsealed) = start.unsealed_rows(app) {
-            let of_unsealed = impact::downstream(app.node().meta(), Origin::Withdrawn(&unsealed));
-            reach.add_models(&of_unsealed);
-            reach.incomplete = reach.incomplete.or(of_unsealed.incomplete());
-        }
-        for history in &start.pushed_to {
-            reach
-                .rows(*history, *start.commits.start())
-                .pushes
-                .push((start.commits.clone(), Verdict::Affected));
+        for pushed in &start.pushes {
+            // No record leads from rows that are not sealed yet to the runs that name their view. The walk of a withdrawal finds these.
+            if let Some(unsealed) = pushed.unsealed_rows(app) {
+                let of_unsealed = impact::downstream(app.node().meta(), Origin::Withdrawn(&unsealed));
+                reach.add_models(&of_unsealed);
+                reach.incomplete = reach.incomplete.or(of_unsealed.incomplete());
+            }
+            for history in &pushed.histories {
+                let rows = reach.rows(*history, *pushed.commits.start());
+                rows.pushes.push((pushed.commits.clone(), Verdict::Affected));
+            }
         }
         reach.add_seals(app, &impact, start)?;
         let meta = app.node().meta().read();
@@ -84,12 +75,12 @@ impl Reach {
             else {
                 continue;
             };
-            let rows = reach.rows(view.history, *start.commits.start());
-            rows.pushes.push((*start.commits.start()..=TimestampUs::MAX, *verdict));
+            let rows = reach.rows(view.history, start.first);
+            rows.pushes.push((start.first..=TimestampUs::MAX, *verdict));
             rows.has_erased = true;
         }
         let verdict_of = |record: &Hash, commit_time: TimestampUs| match impact.verdict(record) {
-            Verdict::Possibly(_) if commit_time < *start.commits.start() => Verdict::NotAffected,
+            Verdict::Possibly(_) if commit_time < start.first => Verdict::NotAffected,
             verdict => verdict,
         };
         for (_, load) in meta.loads() {
@@ -102,8 +93,11 @@ impl Reach {
                 rows.loads.insert(load.commit_time, verdict_of(&load.record, load.commit_time));
             }
         }
-        for rows in reach.histories.values_mut() {
-            rows.since = meta.clock_corrections().time_of(rows.since);
+        for (history, rows) in &mut reach.histories {
+            let clock = meta.clock_corrections();
+            rows.since = clock.time_of(rows.since);
+            rows.until =
+                rows.last_withdrawal(&meta, *history).map_or(TimestampUs::MAX, |at| clock.time_of(at));
         }
         Ok(reach)
     }
@@ -111,6 +105,15 @@ impl Reach {
     /// The reached rows that a view answers with, if there are any.
     pub(super) fn in_view(&self, view: &ViewDefinition) -> Option<&ReachedRows> {
         self.histories.get(&view.recorded_history())
+    }
+
+    /// The services that read reached rows, with retired and removed ones.
+    pub(super) fn services<'c>(&self, catalog: &'c Catalog) -> Vec<&'c ServiceDefinition> {
+        let reads_them = |service: &&ServiceDefinition| {
+            let mut views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
+            views.any(|view| self.in_view(view).is_some())
+        };
+        catalog.every_service().filter(reads_them).collect()
     }
 
     /// The time of day at which the first of all rows was committed.
@@ -125,6 +128,7 @@ impl Reach {
             seals: BTreeMap::new(),
             pushes: Vec::new(),
             since: commit_time,
+            until: TimestampUs::MAX,
             has_erased: false,
         });
         rows.since = rows.since.min(commit_time);
@@ -152,8 +156,8 @@ impl Reach {
             let Some(history) = histories.get(&seal.view).copied() else { continue };
             let has_erased = app.node().meta().read().has_erased_rows(&id);
             // A seal that the walk starts at can have other rows, too.
-            if start.records.contains(&id) && start.pushed_to.contains(&history) {
-                self.rows(history, *start.commits.start()).has_erased |= has_erased;
+            if let Some(first) = start.first_push_to(history).filter(|_| start.records.contains(&id)) {
+                self.rows(history, first).has_erased |= has_erased;
                 continue;
             }
             let rows = self.rows(history, seal.first_commit);
@@ -165,6 +169,22 @@ impl Reach {
 }
 
 impl ReachedRows {
+    /// The commit time by which all the rows were withdrawn. `None` if some may still count.
+    fn last_withdrawal(&self, meta: &Meta, history: HistoryId) -> Option<TimestampUs> {
+        let withdrawn = meta.withdrawn_by_callers(history);
+        let loads = self.loads.iter().filter(|(_, verdict)| **verdict != Verdict::NotAffected);
+        let seals = self.seals.iter().map(|(first, (last, _))| (*first, *last));
+        let pushes = self.pushes.iter().map(|(commits, _)| (*commits.start(), *commits.end()));
+        let mut latest = None;
+        for (first, last) in loads.map(|(commit, _)| (*commit, *commit)).chain(seals).chain(pushes) {
+            if !withdrawn.has_all(first, last) {
+                return None;
+            }
+            latest = latest.max(withdrawn.touching(first, last).iter().map(|span| span.at).max());
+        }
+        latest
+    }
+
     /// Whether some may have been committed after one commit time, and up to another.
     pub(super) fn has_commit_between(&self, after: TimestampUs, up_to: TimestampUs) -> bool {
         if up_to <= after {
@@ -185,63 +205,5 @@ impl ReachedRows {
         let pushes = self.pushes.iter().filter(|(commits, _)| commits.contains(&commit_time));
         let verdicts = pushes.map(|(_, verdict)| *verdict).chain(seal.map(|(_, (_, verdict))| *verdict));
         verdicts.max().unwrap_or(Verdict::NotAffected)
-    }
-}
-
-impl Start {
-    fn of_request(app: &App, request: &RecallPredictionsRequest, now: TimestampUs) -> Result<Self> {
-        let request = RecallRequest { node: request.node.clone(), since_us: request.since_us };
-        let (corrections, named) = lineage::recall::corrections(app, &request, now)?;
-        Self::of(&app.node().meta().read(), &corrections, named)
-    }
-
-    /// `named` are the records that the request stands for. There are none for a view.
-    fn of(meta: &Meta, corrections: &Corrections, named: Vec<Hash>) -> Result<Self> {
-        let Corrections { project, view, after, up_to } = corrections;
-        let commits = TimestampUs(after.0.saturating_add(1))..=*up_to;
-        let (last, mut records) = (named.last().copied(), BTreeSet::from_iter(named));
-        if let Some(load) = last.filter(|record| impact::load_of(meta, *record).is_some()) {
-            records.extend(impact::loads_beside(meta, load));
-            return Ok(Self { records, pushed_to: BTreeSet::new(), commits });
-        }
-        // One write feeds all versions of a view, and the view with its held rows.
-        let is_fed = |other: &&ViewDefinition| {
-            other.project == *project && (other.name == *view || holds_rows_of(other) == Some(view.as_str()))
-        };
-        let pushed_to: BTreeSet<HistoryId> =
-            meta.catalog().every_view().filter(is_fed).map(|fed| fed.history).collect();
-        records.extend(meta.records_withdrawn_by(&Withdrawal {
-            at: TimestampUs::MAX,
-            rows: WithdrawnRows::Pushed { views: Vec::new(), first: *commits.start(), last: *up_to },
-            spans: pushed_to.iter().map(|history| (*history, Vec::new())).collect(),
-            record: None,
-        })?);
-        if last.is_none() {
-            let loads = meta.loads().map(|(_, load)| load);
-            let loads =
-                loads.filter(|load| pushed_to.contains(&load.history) && commits.contains(&load.commit_time));
-            records.extend(loads.map(|load| load.record));
-        }
-        Ok(Self { records, pushed_to, commits })
-    }
-
-    /// The pushed rows that have no record yet, as a planned withdrawal. `None` if there are none.
-    fn unsealed_rows(&self, app: &App) -> Option<Withdrawal> {
-        let at = TimestampUs::MAX;
-        let mut spans: BTreeMap<HistoryId, Vec<WithdrawnSpan>> = BTreeMap::new();
-        let stored = app.node().rows().read();
-        for history in &self.pushed_to {
-            let Some(runs) = stored.history(*history) else { continue };
-            for (_, run) in runs.unsealed() {
-                let first = run.summary.first_commit.max(*self.commits.start());
-                let last = run.summary.last_commit.min(*self.commits.end());
-                if first <= last {
-                    spans.entry(*history).or_default().push(WithdrawnSpan { first, last, at });
-                }
-            }
-        }
-        let first = spans.values().flatten().map(|span| span.first).min()?;
-        let rows = WithdrawnRows::Pushed { views: Vec::new(), first, last: *self.commits.end() };
-        Some(Withdrawal { at, rows, spans, record: None })
     }
 }

@@ -4,6 +4,7 @@
 //! number. Every row but a tombstone or the copy of a searched row is a prediction, even if its id is repeated or the row is held.
 
 mod changed;
+mod coverage;
 mod log_batches;
 mod other_modes;
 mod table;
@@ -21,23 +22,20 @@ use lineate_node::{
     Error as NodeError, LogLayout, PredictionLog, ViewRows, WantedRows, api::Freshness, impact::Verdict,
 };
 use lineate_proto::v1::{
-    ChangedPredictionsPart, Piece, Progress, RecallPredictionsRequest, RecalledPredictions,
-    progress::Unit,
-    recalled_predictions::{Prediction, Summary},
+    ChangedPredictionsPart, Piece, Progress, RecallPredictionsRequest, RecalledPredictions, progress::Unit,
+    recalled_predictions::Prediction,
 };
 use lineate_segment::schema::COMMIT_TIME_COLUMN;
 use lineate_state::catalog::{Catalog, watches::holds_rows_of};
 use lineate_training::{InputVerdict, LoggedLookups, LookupComparison, LookupMode, RepeatedLookups, RowLoss};
-use lineate_types::{
-    ErrorKind, HasKind, HistoryId, Name, ServiceDefinition, TimestampUs, ViewDefinition, Withdrawals, limits,
-};
+use lineate_types::{ErrorKind, HasKind, HistoryId, Name, TimestampUs, ViewDefinition, Withdrawals, limits};
 use prost::Message;
 use tokio::runtime::Handle;
 
 use super::{
     logged::{self, LoggedService, text, texts_in, times_in},
     lost_rows,
-    reach::{Amendments, Reach, ReachedRows},
+    reach::{Amendments, Reach, ReachedRows, nodes_of},
 };
 use crate::{
     App, Result, blocking, lineage, lookup,
@@ -47,15 +45,15 @@ use crate::{
     streams::{Events, read_ahead},
 };
 use changed::Comparer;
+use coverage::Coverage;
 use table::{Entries, Table};
 
 /// How much larger the batches of a search for changes are. It keeps less for each prediction, and each batch reads the views again.
 const CHANGES_BATCH_FACTOR: usize = 4;
 /// How often a batch is halved to find the predictions whose lookups cannot be repeated.
 const HALVINGS: usize = 64;
-/// The models that a summary names, so that it fits into a message.
-const NAMED_MODELS: usize = 1_000;
 const DIFFERS: &str = "the logged values are not those of a repeated lookup";
+const UNSETTLED: &str = "it may be a lookup of the past, and too many of these were logged between writes; `lineate explain` decides it";
 
 /// Which predictions a search lists.
 #[derive(Clone, Copy)]
@@ -76,10 +74,11 @@ struct Search<'a> {
     /// What is not sent yet, and its size.
     message: RecalledPredictions,
     message_bytes: usize,
-    searched: u64,
     /// How many of the searched predictions each reached model has made.
     model_predictions: BTreeMap<String, u64>,
-    incomplete: BTreeSet<String>,
+    coverage: Coverage,
+    /// How many changed predictions also have a feature that cannot be corrected.
+    partly_corrected: usize,
 }
 
 /// Some rows of a log, with their lookups and how those compare with their repetitions.
@@ -108,7 +107,7 @@ enum Dependence {
     Yes,
 }
 
-/// Streams the predictions that depend on the rows of a load, of a seal, or of a view since a time.
+/// Streams the predictions that depend on the rows of some loads, of a seal, or of a view since a time.
 ///
 /// # Errors
 /// The node has no rows, the caller lacks the role in its project, or there are too many heavy requests. Other errors end the stream.
@@ -142,7 +141,7 @@ async fn start_search<T: Send + 'static>(
     reply: fn(RecalledPredictions, Option<Piece>) -> T,
 ) -> Result<Events<T>> {
     let up_to = lookup::time(app, None, Freshness::default()).await?.read_point();
-    let (asking, node) = (app.clone(), request.node.clone());
+    let (asking, node) = (app.clone(), nodes_of(&request).into_iter().next().cloned().unwrap_or_default());
     let project = blocking(move || Ok(lineage::resolve(&asking, &node)?.project)).await?;
     let (permit, asking) = (app.heavy_permit_for(project)?, app.clone());
     let (reach, amendments) = blocking(move || match wanted {
@@ -181,7 +180,6 @@ async fn start_search<T: Send + 'static>(
     }
     let app = app.clone();
     Ok(read_ahead(&app.clone(), permit, move |send| {
-        let (message, incomplete) = (RecalledPredictions::default(), BTreeSet::new());
         let mut send = |message: RecalledPredictions, rows: Option<Piece>| send(reply(message, rows));
         let mut search = Search {
             app,
@@ -190,42 +188,37 @@ async fn start_search<T: Send + 'static>(
             up_to,
             changes: None,
             send: &mut send,
-            message,
+            message: RecalledPredictions::default(),
             message_bytes: 0,
-            searched: 0,
             model_predictions: BTreeMap::new(),
-            incomplete,
+            coverage: Coverage::default(),
+            partly_corrected: 0,
         };
         if let Some(amendments) = amendments {
             search.begin_table(amendments, &logs)?;
         }
-        search.note_missing(&logs);
+        search.coverage.check_views(&search.catalog);
+        search.coverage.check_logs(&search.app, &search.catalog, &search.reach, &logs);
         let mut copies = search.copying_loads(&logs);
         for (log, rows) in &logs {
             search.read(log, rows, &copies.remove(&log.history).unwrap_or_default())?;
         }
-        search.note_models();
-        let incomplete = std::mem::take(&mut search.incomplete).into_iter().collect();
-        let warnings: Vec<String> =
-            search.changes.iter().flat_map(|(found, _)| &found.warnings).cloned().collect();
-        search.message.summary = Some(Summary { searched: search.searched, incomplete, warnings });
+        search.coverage.check_models(&search.app, &search.reach, &search.model_predictions);
+        if search.partly_corrected > 0 {
+            search.coverage.warnings.insert(format!(
+                "{} of the changed predictions also have features that cannot be corrected; `undecided_features` names these, and \
+                 their corrected values are null",
+                search.partly_corrected
+            ));
+        }
+        search.message.summary = Some(std::mem::take(&mut search.coverage).into_summary());
         search.flush()
     }))
 }
 
-/// The services that read reached rows, with retired and removed ones.
-fn reached_services<'c>(catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ServiceDefinition> {
-    let reads_them = |service: &&ServiceDefinition| {
-        let mut views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
-        views.any(|view| reach.in_view(view).is_some())
-    };
-    catalog.every_service().filter(reads_them).collect()
-}
-
 /// The views from which the caller can get corrected values.
 fn corrected_views<'c>(app: &App, catalog: &'c Catalog, reach: &Reach) -> Vec<&'c ViewDefinition> {
-    let services =
-        reached_services(catalog, reach).into_iter().filter(|service| app.may_use(&service.project));
+    let services = reach.services(catalog).into_iter().filter(|service| app.may_use(&service.project));
     let views: BTreeSet<_> =
         services.flat_map(|service| &service.features).map(|feature| feature.view).collect();
     views.into_iter().filter_map(|view| catalog.view_by_id(view)).collect()
@@ -233,14 +226,14 @@ fn corrected_views<'c>(app: &App, catalog: &'c Catalog, reach: &Reach) -> Vec<&'
 
 /// Whether a log is in the project of a reached service or model.
 fn is_own(catalog: &Catalog, reach: &Reach, log: &ViewDefinition) -> bool {
-    reached_services(catalog, reach).iter().any(|service| service.project == log.project)
+    reach.services(catalog).iter().any(|service| service.project == log.project)
         || reach.models.values().any(|model| model.node.project.as_ref() == Some(&log.project))
 }
 
 /// Whether a log has all columns of a reached service.
 fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> bool {
     let Some(log) = PredictionLog::of(view) else { return false };
-    reached_services(catalog, reach).into_iter().any(|service| {
+    reach.services(catalog).into_iter().any(|service| {
         let logged =
             log.service(catalog, &format!("{}/{service}", service.project)).map(|(_, logged)| logged.len());
         logged.is_some() && logged == LogLayout::columns_of(catalog, service).map(|columns| columns.len())
@@ -251,7 +244,7 @@ impl Search<'_> {
     /// Makes this a search for changes, and sends the columns of its table.
     fn begin_table(&mut self, mut amendments: Amendments, logs: &[(ViewDefinition, ViewRows)]) -> Result<()> {
         let mut services = Vec::new();
-        for service in reached_services(&self.catalog, &self.reach) {
+        for service in self.reach.services(&self.catalog) {
             let title = format!("{}/{service}", service.project);
             for (log, _) in logs.iter().filter(|_| self.app.may_use(&service.project)) {
                 // A service that cannot be read is reported when a row names it.
@@ -264,67 +257,10 @@ impl Search<'_> {
         }
         let table = Table::of(&services);
         self.send_rows(&RecordBatch::new_empty(table.schema()))?;
-        self.incomplete.append(&mut amendments.incomplete);
+        self.coverage.gaps.append(&mut amendments.incomplete);
+        self.coverage.warnings.append(&mut amendments.warnings);
         self.changes = Some((amendments, table));
         Ok(())
-    }
-
-    /// Notes why predictions that depend on the rows may not be in these logs.
-    fn note_missing(&mut self, searched: &[(ViewDefinition, ViewRows)]) {
-        let Self { app, catalog, reach, incomplete, .. } = self;
-        incomplete.extend(reach.incomplete.map(|doubt| doubt.to_string()));
-        let logs = catalog.every_view().filter(|view| PredictionLog::of(view).is_some());
-        let newest: BTreeMap<_, _> = logs.map(|log| (log.history, log)).collect();
-        for log in newest.into_values().filter(|log| may_have_reached(catalog, reach, log)) {
-            let title = format!("{}/{log}", log.project);
-            if !app.may_use(&log.project) {
-                incomplete.insert(lineage::HIDDEN.to_owned());
-                continue;
-            }
-            if searched.iter().all(|(other, _)| other.history != log.history) {
-                incomplete
-                    .insert(format!("{title} was removed or replaced, so its predictions were not searched"));
-                continue;
-            }
-            let lost = app.node().rows().read().history(log.history).map(|rows| (rows.removal, rows.erased));
-            let (removal, erased) = lost.unwrap_or_default();
-            if let Some(removal) = removal.filter(|removal| reach.since() < removal.before) {
-                incomplete.insert(format!(
-                    "the retention of {title} has removed predictions from before {}",
-                    removal.before
-                ));
-            }
-            if erased.is_some_and(|erased| reach.since() < app.time_of(erased.at)) {
-                incomplete.insert(format!("predictions of {title} were erased"));
-            }
-        }
-    }
-
-    /// Notes the models that learned from the rows. Each prevents an all-clear, because not all its predictions need be logged.
-    fn note_models(&mut self) {
-        let mut notes: Vec<(u64, String)> = Vec::new();
-        for (title, model) in &self.reach.models {
-            if !self.app.may_see(&model.node) {
-                self.incomplete.insert(lineage::HIDDEN.to_owned());
-                continue;
-            }
-            let count = self.model_predictions.get(title).copied().unwrap_or(0);
-            let learned = match model.verdict.doubt() {
-                Some(doubt) => format!("may have learned from these rows ({doubt})"),
-                None => "learned from these rows".to_owned(),
-            };
-            notes.push((
-                count,
-                format!("model:{title} {learned}, and made {count} of the searched predictions"),
-            ));
-        }
-        // Those with the fewest predictions are only counted.
-        notes.sort();
-        let unnamed = notes.len().saturating_sub(NAMED_MODELS);
-        if unnamed > 0 {
-            self.incomplete.insert(format!("{unnamed} more models may have learned from these rows"));
-        }
-        self.incomplete.extend(notes.into_iter().skip(unnamed).map(|(_, note)| note));
     }
 
     fn count_model_predictions(&mut self, log: &ViewDefinition, rows: &RecordBatch) -> Result<()> {
@@ -389,6 +325,8 @@ impl Search<'_> {
         for ((row, title), logged) in (0_u32..).zip(&titles).zip(times_in(rows, COMMIT_TIME_COLUMN)) {
             if since <= logged {
                 of_services.entry(title.unwrap_or_default()).or_default().push(row);
+            } else {
+                self.coverage.count_examined(1);
             }
         }
         for (title, some) in of_services {
@@ -403,9 +341,10 @@ impl Search<'_> {
             }
         }
         self.count_model_predictions(log, rows)?;
-        self.searched += rows.num_rows() as u64;
+        self.coverage.searched += rows.num_rows() as u64;
         let (phase, unit) = ("searching predictions".to_owned(), Unit::Rows.into());
-        self.message.progress = Some(Progress { phase, done: self.searched, unit, ..Progress::default() });
+        self.message.progress =
+            Some(Progress { phase, done: self.coverage.searched, unit, ..Progress::default() });
         self.flush()
     }
 
@@ -416,10 +355,11 @@ impl Search<'_> {
         rows: RecordBatch,
     ) -> Result<()> {
         if service.plan.views.iter().all(|view| self.reach.in_view(&view.view).is_none()) {
+            self.coverage.count_examined(rows.num_rows());
             return Ok(());
         }
         if !self.app.may_use(&service.plan.service.project) {
-            self.incomplete.insert(lineage::HIDDEN.to_owned());
+            self.coverage.gaps.insert(lineage::HIDDEN.to_owned());
             return Ok(());
         }
         if let Err(refusal) = self.app.check_repeatable(&service.plan.service) {
@@ -446,7 +386,7 @@ impl Search<'_> {
         while let Some(rows) = waiting.pop() {
             let (count, half) = (rows.num_rows(), rows.num_rows() / 2);
             match self.judge_rows(log, service, &repeated, amended.as_ref(), &rows) {
-                Ok(()) => {}
+                Ok(()) => self.coverage.count_examined(count),
                 // A row with an invalid key must not keep the others from being judged.
                 Err(error) if error.kind() != ErrorKind::Invalid => return Err(error),
                 Err(_) if half > 0 && halvings < HALVINGS => {
@@ -476,6 +416,7 @@ impl Search<'_> {
         if let Some(((amendments, table), amended)) = self.changes.as_ref().zip(amended) {
             let comparer = Comparer { search: &*self, amendments, service, repeated, amended };
             let (listed, entries) = comparer.listed(rows)?;
+            self.partly_corrected += entries.partly_corrected;
             let part = table.part(log, Some(service), &listed, entries).map_err(NodeError::from)?;
             return pieces::parts(&part).try_for_each(|rows| self.send_rows(&rows));
         }
@@ -495,60 +436,9 @@ impl Search<'_> {
         let lookups = service.lookups(&self.app, rows)?;
         let comparisons = repeated.compare(&lookups)?;
         let batch = ComparedRows { service, repeated, rows, lookups: &lookups, comparisons: &comparisons };
-        let mut found = self.dependent_as_compared(&batch, TimestampUs::MIN)?;
+        let mut found = batch.dependent_on(&self.reach, TimestampUs::MIN)?;
         let listed: BTreeSet<usize> = found.iter().map(|(row, _)| *row).collect();
         found.extend(self.dependent_in_other_modes(&batch, &listed)?);
-        Ok(found)
-    }
-
-    /// Like [`Self::dependent`], but only in the modes of the comparisons, and for the reached rows that were committed `after` a time.
-    fn dependent_as_compared(
-        &self,
-        batch: &ComparedRows<'_>,
-        after: TimestampUs,
-    ) -> Result<Vec<(usize, Prediction)>> {
-        let ComparedRows { service, repeated, rows, lookups, comparisons } = *batch;
-        let plan = &service.plan;
-        let views = repeated.inputs().iter().filter_map(|input| plan.views.get(input.view));
-        let inputs: Vec<_> = views.map(|plan| (&*plan.view, self.reach.in_view(&plan.view))).collect();
-        let is_reached = |input: &usize| inputs.get(*input).is_some_and(|(_, reached)| reached.is_some());
-        let columns = plan.output.fields().iter().enumerate();
-        let columns: Vec<_> =
-            columns.filter(|(column, _)| repeated.inputs_of(*column).iter().any(is_reached)).collect();
-        let read = columns.iter().flat_map(|(column, _)| repeated.inputs_of(*column));
-        let read: BTreeSet<usize> =
-            read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
-        let mut verdicts = BTreeMap::new();
-        for view in read {
-            verdicts.extend(match plan.views.get(view).and_then(|plan| self.reach.in_view(&plan.view)) {
-                Some(reached) => {
-                    let verdict = |time: TimestampUs| {
-                        if time > after { reached.verdict(time) } else { Verdict::NotAffected }
-                    };
-                    repeated.verdicts(lookups, comparisons, view, Some(&verdict))?
-                }
-                None => repeated.verdicts(lookups, comparisons, view, None)?,
-            });
-        }
-        let (judged, mut found) = (Judged { repeated, inputs, comparisons, verdicts }, Vec::new());
-        for (row, (at, logged)) in lookups.times().iter().zip(times_in(rows, COMMIT_TIME_COLUMN)).enumerate()
-        {
-            let (mut sure, mut possible, mut reason) = (Vec::new(), Vec::new(), String::new());
-            for (column, field) in &columns {
-                match judged.dependence(row, *column, *at, logged) {
-                    Dependence::No => {}
-                    Dependence::Yes => sure.push(field.name().clone()),
-                    Dependence::Undecided(why) => {
-                        possible.push(field.name().clone());
-                        reason = why;
-                    }
-                }
-            }
-            let (features, reason) = if sure.is_empty() { (possible, reason) } else { (sure, String::new()) };
-            if !features.is_empty() {
-                found.push((row, Prediction { as_of_us: at.0, features, reason, ..Prediction::default() }));
-            }
-        }
         Ok(found)
     }
 
@@ -559,10 +449,11 @@ impl Search<'_> {
         rows: &RecordBatch,
         why: &str,
     ) -> Result<()> {
+        self.coverage.count_examined(rows.num_rows());
         if let Some((_, table)) = &self.changes {
             let mut entries = Entries::default();
             for at in times_in(rows, LogLayout::TIME) {
-                entries.push(at, Some(why), std::iter::empty());
+                entries.push(at, Some(why), &[], &[]);
             }
             let part = table.part(log, service, rows, entries).map_err(NodeError::from)?;
             return pieces::parts(&part).try_for_each(|rows| self.send_rows(&rows));
@@ -605,6 +496,60 @@ impl Search<'_> {
     }
 }
 
+impl ComparedRows<'_> {
+    /// Like [`Search::dependent`], but only in the modes of the comparisons, and for the reached rows that were committed `after` a time.
+    fn dependent_on(&self, reach: &Reach, after: TimestampUs) -> Result<Vec<(usize, Prediction)>> {
+        let ComparedRows { service, repeated, rows, lookups, comparisons } = *self;
+        let plan = &service.plan;
+        let views = repeated.inputs().iter().filter_map(|input| plan.views.get(input.view));
+        let inputs: Vec<_> = views.map(|plan| (&*plan.view, reach.in_view(&plan.view))).collect();
+        let is_reached = |input: &usize| inputs.get(*input).is_some_and(|(_, reached)| reached.is_some());
+        let columns = plan.output.fields().iter().enumerate();
+        let columns: Vec<_> =
+            columns.filter(|(column, _)| repeated.inputs_of(*column).iter().any(is_reached)).collect();
+        let read = columns.iter().flat_map(|(column, _)| repeated.inputs_of(*column));
+        let read: BTreeSet<usize> =
+            read.filter_map(|input| Some(repeated.inputs().get(*input)?.view)).collect();
+        let mut verdicts = BTreeMap::new();
+        for view in read {
+            verdicts.extend(match plan.views.get(view).and_then(|plan| reach.in_view(&plan.view)) {
+                Some(reached) => {
+                    let verdict = |time: TimestampUs| {
+                        if time > after { reached.verdict(time) } else { Verdict::NotAffected }
+                    };
+                    repeated.verdicts(lookups, comparisons, view, Some(&verdict))?
+                }
+                None => repeated.verdicts(lookups, comparisons, view, None)?,
+            });
+        }
+        let (judged, mut found) = (Judged { repeated, inputs, comparisons, verdicts }, Vec::new());
+        for (row, (at, logged)) in lookups.times().iter().zip(times_in(rows, COMMIT_TIME_COLUMN)).enumerate()
+        {
+            let (mut sure, mut possible, mut reason) = (Vec::new(), Vec::new(), String::new());
+            for (column, field) in &columns {
+                match judged.dependence(row, *column, *at, logged) {
+                    Dependence::No => {}
+                    Dependence::Yes => sure.push(field.name().clone()),
+                    Dependence::Undecided(why) => {
+                        possible.push(field.name().clone());
+                        reason = why;
+                    }
+                }
+            }
+            let (features, reason) = if sure.is_empty() { (possible, reason) } else { (sure, String::new()) };
+            if !features.is_empty() {
+                found.push((row, Prediction { as_of_us: at.0, features, reason, ..Prediction::default() }));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Says why a lookup whose values differ from those of its repetition cannot be judged.
+const fn why_unexplained(comparison: &LookupComparison) -> &'static str {
+    if comparison.is_settled { DIFFERS } else { UNSETTLED }
+}
+
 impl Judged<'_> {
     /// For a column of the lookup at a position, which was for the time `at` and was `logged` later.
     fn dependence(&self, lookup: usize, column: usize, at: TimestampUs, logged: TimestampUs) -> Dependence {
@@ -628,12 +573,12 @@ impl Judged<'_> {
                 loss(input).filter(|loss| reached.has_erased || !is_erasure(loss)).map(|loss| (loss, view));
             let why = match verdict(input).map_or(Verdict::NotAffected, |found| found.verdict) {
                 Verdict::Affected if comparison.is_settled => return Dependence::Yes,
-                Verdict::Affected => DIFFERS.to_owned(),
+                Verdict::Affected => why_unexplained(comparison).to_owned(),
                 Verdict::Possibly(doubt) => doubt.to_string(),
                 Verdict::NotAffected if seen_until < reached.since => continue,
-                Verdict::NotAffected => match lost.or(lost_key) {
+                Verdict::NotAffected => match lost.or(lost_key).filter(|_| at < reached.until) {
                     Some((loss, view)) => lost_rows(loss, view),
-                    None if is_unexplained => DIFFERS.to_owned(),
+                    None if is_unexplained => why_unexplained(comparison).to_owned(),
                     None => continue,
                 },
             };

@@ -173,7 +173,7 @@ impl LabelJoin {
         self
     }
 
-    /// Swaps two commit times in the rows of some views. `swaps` has an entry for each view.
+    /// Swaps commit times in the rows of some views. `swaps` has an entry for each view.
     pub(crate) fn swap_commits(&mut self, swaps: impl Iterator<Item = Option<SwappedCommits>>) {
         for (rows, swap) in self.rows.iter_mut().zip(swaps) {
             if let Some(commits) = swap {

@@ -1,4 +1,4 @@
-//! Reads runs as if a load and its replacement had each other's commit times.
+//! Reads runs as if some loads and their replacements had each other's commit times.
 //!
 //! That can change the order of the rows of one key and event time. A sweep over windows sorts such rows itself. The matcher expects them
 //! in order, so the rows of the keys that it asks for get new numbers, which hold for all later calls.
@@ -26,9 +26,16 @@ use lineate_types::TimestampUs;
 /// More than the rows of any load.
 const ORDINALS_PER_LOAD: i64 = 1 << 40;
 
-/// The commit time of a load, and those of the parts of its replacement in ascending order. The parts are read as one load.
-#[derive(Debug, Clone)]
-pub(crate) struct SwappedCommits(pub(crate) TimestampUs, pub(crate) Arc<[TimestampUs]>);
+/// The commits whose rows are read with another commit time. The parts of a replacement are read as one load.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SwappedCommits(Arc<BTreeMap<TimestampUs, MovedCommit>>);
+
+#[derive(Debug, Clone, Copy)]
+struct MovedCommit {
+    new_time: TimestampUs,
+    /// Its position among the parts of a replacement.
+    part: i64,
+}
 
 struct SwappedRun {
     stored: Arc<dyn RowSource>,
@@ -38,6 +45,33 @@ struct SwappedRun {
 }
 
 impl SwappedCommits {
+    /// Gives the time of a load to the parts of its replacement, which must ascend, and the time of the first part to the load.
+    pub(crate) fn swap(&mut self, load: TimestampUs, parts: &[TimestampUs]) {
+        let moves = Arc::make_mut(&mut self.0);
+        moves.extend(parts.first().map(|first| (load, MovedCommit { new_time: *first, part: 0 })));
+        moves.extend(parts.iter().zip(0..).map(|(time, part)| (*time, MovedCommit { new_time: load, part })));
+    }
+
+    /// Gives the rows of a commit an earlier time, whose own rows stay.
+    pub(crate) fn join(&mut self, place: TimestampUs, commit_time: TimestampUs) {
+        Arc::make_mut(&mut self.0).insert(commit_time, MovedCommit { new_time: place, part: 0 });
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The earlier time that a commit has got, if it has got one.
+    pub(crate) fn place_of(&self, commit_time: TimestampUs) -> Option<TimestampUs> {
+        Some(self.of(commit_time)).filter(|place| *place < commit_time)
+    }
+
+    /// The commit time of each replaced load, and that of each part of its replacement.
+    pub(crate) fn replacements(&self) -> impl Iterator<Item = (TimestampUs, TimestampUs)> {
+        let moved_back = self.0.keys().filter_map(|part| Some((self.place_of(*part)?, *part)));
+        moved_back.filter(|(place, _)| self.0.contains_key(place))
+    }
+
     /// The returned runs are for one match or one sweep.
     pub(crate) fn in_runs(&self, runs: HistoryRuns) -> HistoryRuns {
         let swapped = |stored: Arc<dyn RowSource>| -> Arc<dyn RowSource> {
@@ -47,11 +81,7 @@ impl SwappedCommits {
     }
 
     fn of(&self, commit_time: TimestampUs) -> TimestampUs {
-        match commit_time {
-            time if time == self.0 => self.1.first().copied().unwrap_or(time),
-            time if self.1.contains(&time) => self.0,
-            time => time,
-        }
+        self.0.get(&commit_time).map_or(commit_time, |moved| moved.new_time)
     }
 
     fn in_times(&self, times: RowTimes) -> RowTimes {
@@ -61,12 +91,12 @@ impl SwappedCommits {
                 CommitTimes::Column(column.iter().map(|time| self.of(TimestampUs(*time)).0).collect())
             }
         };
-        if self.1.len() < 2 {
+        if self.0.values().all(|moved| moved.part == 0) {
             return RowTimes { commit, ..times };
         }
         let renumbered = |entry: usize| {
             let rank = times.rank(entry);
-            rank.ordinal + self.1.binary_search(&rank.commit_time).unwrap_or(0) as i64 * ORDINALS_PER_LOAD
+            rank.ordinal + self.0.get(&rank.commit_time).map_or(0, |moved| moved.part) * ORDINALS_PER_LOAD
         };
         let ordinal: Option<ScalarBuffer<i64>> =
             times.ordinal.as_ref().map(|all| (0..all.len()).map(renumbered).collect());
@@ -241,9 +271,9 @@ mod tests {
         };
         let stored: Arc<dyn RowSource> =
             Arc::new(NumberedRows(Arc::new(RunKeys::new(keys, vec![0, 4], times)?)));
-        let run = SwappedCommits(TimestampUs(10), Arc::from([TimestampUs(30)]))
-            .in_runs(vec![stored.clone()])
-            .remove(0);
+        let mut whole = SwappedCommits::default();
+        whole.swap(TimestampUs(10), &[TimestampUs(30)]);
+        let run = whole.in_runs(vec![stored.clone()]).remove(0);
 
         let read = run.keys_for(&[key], WantedTimes::All)?;
         assert_eq!(read.times().commit, CommitTimes::Column(vec![10_i64, 10, 20, 30].into()));
@@ -251,7 +281,8 @@ mod tests {
         let rows = run.gather(&[0, 1, 1, 2, 3], &Arc::new(Schema::new(run.columns())))?;
         assert_eq!(rows.column(0).as_primitive::<UInt32Type>().values().to_vec(), [2, 3, 3, 1, 0]);
 
-        let parts = SwappedCommits(TimestampUs(10), Arc::from([TimestampUs(20), TimestampUs(30)]));
+        let mut parts = SwappedCommits::default();
+        parts.swap(TimestampUs(10), &[TimestampUs(20), TimestampUs(30)]);
         let run = parts.in_runs(vec![stored]).remove(0);
         let read = run.keys_for(&[key], WantedTimes::All)?;
         assert_eq!(read.times().commit, CommitTimes::Column(vec![10_i64, 10, 10, 20].into()));

@@ -1,6 +1,6 @@
 //! Repeats lookups as if some rows had never come, and their replacement had come in their place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::{
     array::{Array, ArrayRef, make_comparator},
@@ -8,20 +8,25 @@ use arrow::{
     datatypes::Field,
 };
 use lineate_intake::values;
-use lineate_node::ViewPlan;
-use lineate_types::{HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
+use lineate_node::{ViewPlan, ViewRows};
+use lineate_segment::{Rank, late_changes::LateChanges};
+use lineate_types::{ClockCorrections, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
 
-use super::{KNOWN, LoggedLookups, LookupComparison, LookupMode, RepeatedLookups, positions_of};
+use super::{
+    KNOWN, LoggedLookups, LookupComparison, LookupMode, RepeatedLookups, later_created::LaterCreated,
+    positions_of,
+};
 use crate::{Result, join::SwappedCommits};
 
 /// How the rows of a history would have been different. Internal.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct Amendment {
-    /// The commits that would not have been made, including that of the replacement.
+    /// The commits that would not have been made, including those of the replacements.
     removed: Withdrawals,
-    /// The commit times of a load and of its replacement.
-    swap: Option<SwappedCommits>,
+    /// The commit times of loads and of their replacements.
+    swaps: SwappedCommits,
+    later_created: LaterCreated,
 }
 
 impl Amendment {
@@ -35,7 +40,38 @@ impl Amendment {
     /// Leaves out the rows of one commit, and gives its time to those of some later ones, which must ascend.
     pub fn replace(&mut self, load: TimestampUs, parts: &[TimestampUs]) {
         self.remove(parts.iter().copied().chain([load]).map(|time| (time, time)));
-        self.swap = Some(SwappedCommits(load, parts.into()));
+        self.swaps.swap(load, parts);
+    }
+
+    /// Gives the rows of a commit the earlier time `place`, beside the rows that have that time.
+    pub fn move_back(&mut self, commit_time: TimestampUs, place: TimestampUs) {
+        self.remove([(commit_time, commit_time)]);
+        self.swaps.join(place, commit_time);
+    }
+
+    /// The earlier time that the rows of a commit have got, if they were moved.
+    pub fn place_of(&self, commit_time: TimestampUs) -> Option<TimestampUs> {
+        self.swaps.place_of(commit_time)
+    }
+
+    /// Finds the rows of replacements that cannot count in their place, because they were created later. Returns the commit times of
+    /// these replacements. Call it after the last [`Self::replace`]. Blocks.
+    ///
+    /// # Errors
+    /// A segment is damaged.
+    pub fn find_later_created(
+        &mut self,
+        rows: &ViewRows,
+        clock: &ClockCorrections,
+        delay: LateChanges,
+    ) -> Result<BTreeSet<TimestampUs>> {
+        self.later_created = LaterCreated::find(rows, &self.swaps, clock, delay)?;
+        Ok(self.later_created.parts().collect())
+    }
+
+    /// Whether [`Self::find_later_created`] has found a row.
+    pub fn is_created_later(&self, rank: &Rank) -> bool {
+        self.later_created.place_of(rank).is_some()
     }
 
     /// Whether it leaves out or moves all rows with the commit times from `first` to `last`.
@@ -46,13 +82,18 @@ impl Amendment {
     /// The rows to hide once the commit times are swapped.
     fn withdrawals(&self, real: &Withdrawals) -> Withdrawals {
         let all = self.removed.with(real.spans().iter().flat_map(|span| self.removed.rest_of(*span)));
-        let Some(SwappedCommits(load, parts)) = self.swap.clone() else { return all };
-        // The time of the load now stands for the replacement, which a replay may have hidden.
-        let moved = |at: TimestampUs| WithdrawnSpan { first: load, last: load, at };
-        let kept = Withdrawals::default().with([moved(load)]);
-        let others = all.spans().iter().flat_map(|span| kept.rest_of(*span));
-        let hidden = parts.iter().filter_map(|part| real.at(*part)).min();
-        Withdrawals::default().with(others.chain(hidden.map(moved)))
+
+        // The time of a load now stands for its replacement, which a replay may have hidden.
+        let mut hidden_at: BTreeMap<TimestampUs, Option<TimestampUs>> = BTreeMap::new();
+        for (load, part) in self.swaps.replacements() {
+            let earliest = hidden_at.entry(load).or_default();
+            *earliest = earliest.iter().copied().chain(real.at(part)).min();
+        }
+        let span = |load: TimestampUs, at: TimestampUs| WithdrawnSpan { first: load, last: load, at };
+        let places = Withdrawals::default().with(hidden_at.keys().map(|load| span(*load, *load)));
+        let others = all.spans().iter().flat_map(|span| places.rest_of(*span));
+        let hidden = hidden_at.iter().filter_map(|(load, at)| Some(span(*load, (*at)?)));
+        Withdrawals::default().with(others.chain(hidden))
     }
 }
 
@@ -65,17 +106,18 @@ impl RepeatedLookups {
         for (plan, open) in self.plan.views.iter().zip(&mut self.views) {
             if let Some(amendment) = of_view(plan) {
                 open.visibility.withdrawals = amendment.withdrawals(&open.visibility.withdrawals);
-                open.swap.clone_from(&amendment.swap);
+                open.swap = (!amendment.swaps.is_empty()).then(|| amendment.swaps.clone());
+                open.later_created = amendment.later_created.clone();
             }
         }
         self.join.swap_commits(self.views.iter().map(|open| open.swap.clone()));
         self
     }
 
-    /// Whether the view at a position of the plan has ever lost rows. Internal.
+    /// Whether the view at a position of the plan has ever lost rows, or has some that were created too late. Internal.
     #[doc(hidden)]
     pub fn has_losses(&self, view: usize) -> bool {
-        self.views.get(view).is_some_and(|open| !open.losses.is_empty())
+        self.views.get(view).is_some_and(|open| !open.losses.is_empty() || !open.later_created.is_empty())
     }
 
     /// Some columns of the output for at least one lookup, each in the mode of its comparison. Internal.

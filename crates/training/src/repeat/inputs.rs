@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use lineate_node::{OnDemandInput, ServicePlan, ViewPlan};
-use lineate_types::{Aggregate, DurationUs, TimestampUs};
+use lineate_types::{Aggregate, DurationUs, TimestampUs, ViewDefinition};
 
 /// The rows of a view, or its events in one window.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,13 +72,34 @@ pub(super) fn of(plan: &ServicePlan) -> (Vec<LookupInput>, Vec<Vec<usize>>) {
 
 /// The input of a feature, which is given by its stored name.
 fn input(view: usize, plan: &ViewPlan, stored: &str, key_sources: Vec<usize>) -> LookupInput {
-    let feature = plan.view.features.iter().find(|feature| feature.column.as_str() == stored);
-    let aggregate = feature.and_then(|feature| plan.view.aggregate(feature.name.as_str()));
+    input_of_window(view, &plan.view, aggregate_of(plan, stored), key_sources)
+}
+
+/// The least event time of a row that any feature of a view can read for a label.
+pub(crate) fn oldest_event_time(view: &ViewDefinition, label: TimestampUs) -> TimestampUs {
+    let windows = view.features.iter().map(|feature| view.aggregate(feature.name.as_str()));
+    let oldest = windows.map(|aggregate| input_of_window(0, view, aggregate, Vec::new()).oldest(label));
+    oldest.min().unwrap_or(TimestampUs::MIN)
+}
+
+/// `view` is the position of the definition in its plan. Without an aggregate, the window is the TTL.
+fn input_of_window(
+    view: usize,
+    definition: &ViewDefinition,
+    aggregate: Option<&Aggregate>,
+    key_sources: Vec<usize>,
+) -> LookupInput {
     let offset = aggregate.and_then(|aggregate| aggregate.offset).unwrap_or(DurationUs(0));
     let step = aggregate.and_then(|aggregate| aggregate.step);
     let length =
-        aggregate.map_or(plan.view.ttl, |aggregate| (!aggregate.is_lifetime()).then_some(aggregate.window));
+        aggregate.map_or(definition.ttl, |aggregate| (!aggregate.is_lifetime()).then_some(aggregate.window));
     LookupInput { view, key_sources, offset, step, length }
+}
+
+/// The aggregate of a feature, which is given by its stored name.
+pub(super) fn aggregate_of<'p>(plan: &'p ViewPlan, stored: &str) -> Option<&'p Aggregate> {
+    let feature = plan.view.features.iter().find(|feature| feature.column.as_str() == stored)?;
+    plan.view.aggregate(feature.name.as_str())
 }
 
 /// Returns the position of an input, which is added if it is new.

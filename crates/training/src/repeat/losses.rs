@@ -32,6 +32,8 @@ pub(super) struct Losses {
     erased_at: Option<TimestampUs>,
     /// The erasures that may have taken rows by the keys of other entities.
     by_other_keys: Vec<ErasedPeriod>,
+    /// Whether these erasures have only taken events by their own key, and so with all their versions.
+    pub(super) are_whole_events: bool,
     /// `None` if no rows were erased.
     keys: Option<(ErasedEntities, Arc<RowErasures>)>,
 }
@@ -77,7 +79,14 @@ impl Losses {
         if !has_other_keys {
             by_other_keys.retain(|erased| erased.rows != RowsOfOtherKeys::UNKNOWN);
         }
-        Ok(Self { is_removed, removals, erased_at, by_other_keys, keys })
+        let of_events = node.rows().read().history(view.recorded_history()).map(History::erased_periods);
+        let are_whole_events =
+            of_events.is_some_and(|all| all.iter().all(|erased| erased.rows.period.is_none()));
+        Ok(Self { is_removed, removals, erased_at, by_other_keys, are_whole_events, keys })
+    }
+
+    pub(super) fn has_other_erasures(&self) -> bool {
+        !self.by_other_keys.is_empty()
     }
 
     pub(super) fn is_empty(&self) -> bool {

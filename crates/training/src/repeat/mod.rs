@@ -9,7 +9,10 @@
 //! `amended` repeats them as if some rows had never come.
 
 mod amended;
+mod changes;
+mod erased_events;
 mod inputs;
+mod later_created;
 mod losses;
 mod skew;
 mod windows;
@@ -33,7 +36,11 @@ use crate::{
     join::{LabelJoin, SwappedCommits},
 };
 pub use amended::{Amendment, differing_rows};
+use changes::ChangeTimes;
 pub use inputs::LookupInput;
+pub(crate) use inputs::oldest_event_time;
+use later_created::LaterCreated;
+pub use later_created::visit_ranks_after;
 use losses::Losses;
 pub use losses::RowLoss;
 pub use skew::{SkewCause, SkewedValue, UnseenRows};
@@ -41,8 +48,8 @@ use winners::Refreshes;
 
 /// The column with the time of each lookup. No column of a service can have this name.
 const TIME: &str = "__at";
-/// For how many commits of a log one comparison tries other modes than `served`. Each try is a join.
-const RETRIED_COMMITS: usize = 128;
+/// For how many snapshots one comparison tries other modes than `served`. Each try is a join.
+const RETRIED_SNAPSHOTS: usize = 128;
 const KNOWN: &str = "invariant: positions are those of the plan and of the lookups";
 
 /// What a log has of some lookups of one service.
@@ -94,6 +101,8 @@ pub struct InputRead {
 pub struct InputVerdict {
     /// The greatest verdict of the rows that it has used.
     pub verdict: Verdict,
+    /// In an amended history, whether rows of a replacement could have counted, had they not been created after the lookup.
+    pub lacks_later_created: bool,
     /// Why it may have used other rows.
     pub loss: Option<RowLoss>,
 }
@@ -106,6 +115,7 @@ pub struct RepeatedLookups {
     inputs: Vec<LookupInput>,
     /// The inputs of each column of the output.
     of_columns: Vec<Vec<usize>>,
+    changes: ChangeTimes,
 }
 
 struct OpenView {
@@ -115,6 +125,7 @@ struct OpenView {
     refreshes: Refreshes,
     losses: Losses,
     swap: Option<SwappedCommits>,
+    later_created: LaterCreated,
 }
 
 /// The keys that some lookups have in a view.
@@ -125,11 +136,14 @@ struct Probes {
 }
 
 /// What some probes have found in a view.
+#[derive(Default)]
 struct Findings {
     /// Empty if the view has aggregates.
     winners: Vec<Option<Winner>>,
     /// An input, a probe, and why that may have used other rows.
     losses: Vec<(usize, usize, RowLoss)>,
+    /// The inputs and probes for which [`InputVerdict::lacks_later_created`] holds.
+    created_later: Vec<(usize, usize)>,
 }
 
 /// A row that some consecutive probes have used.
@@ -233,11 +247,13 @@ impl RepeatedLookups {
                     refreshes,
                     losses: Losses::of(&node, &view.view)?,
                     swap: None,
+                    later_created: LaterCreated::default(),
                 })
             };
             let views = plan.views.iter().zip(opened).map(open).collect::<Result<_>>()?;
             let (inputs, of_columns) = inputs::of(&plan);
-            Ok(Self { plan, join, views, inputs, of_columns })
+            let changes = ChangeTimes::of(&node, &plan);
+            Ok(Self { plan, join, views, inputs, of_columns, changes })
         };
         tokio::task::spawn_blocking(finish).await?
     }
@@ -271,9 +287,20 @@ impl RepeatedLookups {
                 of_commits.entry(*logged).or_default().push(lookup);
             }
         }
-        let mut of_commits: Vec<_> = of_commits.into_iter().collect();
-        of_commits.sort_by_key(|(_, open)| Reverse(open.len()));
-        for (logged, mut open) in of_commits.into_iter().take(RETRIED_COMMITS) {
+
+        // A backtest that is logged request by request has many commits, which all saw the same rows.
+        let mut of_snapshots: Vec<(TimestampUs, Vec<usize>)> = Vec::new();
+        for (logged, open) in of_commits {
+            match of_snapshots.last_mut() {
+                Some((snapshot, others)) if !self.changes.has_any_between(*snapshot, logged) => {
+                    others.extend(open)
+                }
+                _ => of_snapshots.push((logged, open)),
+            }
+        }
+        of_snapshots.sort_by_key(|(_, open)| Reverse(open.len()));
+        for (logged, mut open) in of_snapshots.into_iter().take(RETRIED_SNAPSHOTS) {
+            open.sort_unstable();
             for mode in [LookupMode::Default(logged), LookupMode::Known(logged), LookupMode::Event(logged)] {
                 let differing = self.differences(lookups, &open, mode)?;
                 for (lookup, differing) in std::mem::take(&mut open).into_iter().zip(differing) {
@@ -326,7 +353,7 @@ impl RepeatedLookups {
         for (view, plan) in self.plan.views.iter().enumerate() {
             let probes = Probes::of(&join, plan, lookup, &[0])?;
             let mut note = |row: UsedRow| used(row.input, row.commit_time, row.ordinal);
-            let Findings { winners, losses } = self.find(view, &probes, mode, Some(&mut note))?;
+            let Findings { winners, losses, .. } = self.find(view, &probes, mode, Some(&mut note))?;
             let key = |key: KeyRef<'_>| EntityKey::from_bytes(key.bytes.to_vec()).ok();
             for (read, _) in reads.iter_mut().zip(&self.inputs).filter(|(_, input)| input.view == view) {
                 read.keys = probes.spine.keys().iter().filter_map(key).collect();
@@ -352,9 +379,10 @@ impl RepeatedLookups {
         view: usize,
         verdict: Option<&dyn Fn(TimestampUs) -> Verdict>,
     ) -> Result<BTreeMap<usize, Vec<InputVerdict>>> {
-        let clear = vec![InputVerdict { verdict: Verdict::NotAffected, loss: None }; comparisons.len()];
+        let clear = InputVerdict { verdict: Verdict::NotAffected, lacks_later_created: false, loss: None };
         let inputs = self.inputs.iter().enumerate().filter(|(_, input)| input.view == view);
-        let mut found: BTreeMap<_, _> = inputs.map(|(input, _)| (input, clear.clone())).collect();
+        let mut found: BTreeMap<_, _> =
+            inputs.map(|(input, _)| (input, vec![clear; comparisons.len()])).collect();
         let mut of_modes: BTreeMap<LookupMode, Vec<usize>> = BTreeMap::new();
         for (lookup, comparison) in comparisons.iter().enumerate() {
             of_modes.entry(comparison.mode).or_default().push(lookup);
@@ -411,6 +439,11 @@ impl RepeatedLookups {
             let known = found.get_mut(&input).and_then(|of_input| of_input.get_mut(lookup)).expect(KNOWN);
             known.loss = known.loss.max(Some(loss));
         }
+        for (input, probe) in findings.created_later {
+            let lookup = *probes.lookups.get(probe).expect(KNOWN);
+            let known = found.get_mut(&input).and_then(|of_input| of_input.get_mut(lookup)).expect(KNOWN);
+            known.lacks_later_created = true;
+        }
         Ok(())
     }
 
@@ -425,12 +458,13 @@ impl RepeatedLookups {
         let (plan, open) = self.plan.views.get(view).zip(self.views.get(view)).expect(KNOWN);
         let inputs: Vec<(usize, &LookupInput)> =
             self.inputs.iter().enumerate().filter(|(_, input)| input.view == view).collect();
-        let (visibility, mut findings) =
-            (mode.visibility(&open.visibility), Findings { winners: Vec::new(), losses: Vec::new() });
+        let (visibility, mut findings) = (mode.visibility(&open.visibility), Findings::default());
         let Some(&(first, _)) = inputs.first() else { return Ok(findings) };
+        let mut lacking = BTreeMap::new();
         let parts = BucketRange::all().map(|range| (range.buckets(), probes.spine.buckets(range.buckets())));
         for (buckets, part) in parts.filter(|(_, part)| !part.probes().is_empty()) {
             let mut runs = open.rows.runs_in(&buckets);
+            open.later_created.add_lacking_rows(&runs, &part, &visibility, &mut lacking)?;
             if let Some(commits) = &open.swap {
                 runs = commits.in_runs(runs);
             }
@@ -451,13 +485,17 @@ impl RepeatedLookups {
         }
         let mut probe = 0;
         for (key, times) in probes.spine.whole().times_of_keys() {
-            let of_key = open.losses.of_key(key.bytes);
+            let (of_key, lacking) = (open.losses.of_key(key.bytes), lacking.get(key.bytes));
             for at in times.iter().copied().map(TimestampUs) {
                 let winner = findings.winners.get(probe).copied().flatten();
                 for (position, input) in &inputs {
                     // Rows that are older than the winner have lost to it.
                     let oldest = input.oldest(at).max(winner.map_or(TimestampUs::MIN, |row| row.event_time));
-                    let loss = of_key.at(visibility.corrections.commit_time_at(at), oldest..=input.end(at));
+                    let event_times = oldest..=input.end(at);
+                    if lacking.is_some_and(|rows| rows.could_count(at, &event_times)) {
+                        findings.created_later.push((*position, probe));
+                    }
+                    let loss = of_key.at(visibility.corrections.commit_time_at(at), event_times);
                     findings.losses.extend(loss.map(|loss| (*position, probe, loss)));
                 }
                 probe += 1;

@@ -14,7 +14,7 @@ use lineate_client::{
 use lineate_types::TimestampUs;
 use serde_json::json;
 
-use super::{SEARCHING, Totals, ended_early, print};
+use super::{Listed, SEARCHING, Totals, ended_early, print};
 use crate::{
     error::Error,
     output::{
@@ -31,7 +31,7 @@ const FINDING: &str = "would have had other values";
 type Received = (RecalledPredictions, Option<RecordBatch>);
 
 pub(in crate::command) async fn run(
-    node: &str,
+    nodes: &[&str],
     since: Option<TimestampUs>,
     file: Option<OutputFile>,
     client: &Client,
@@ -41,7 +41,7 @@ pub(in crate::command) async fn run(
         file.check(None)?;
     }
     let bar = Bar::saying(SEARCHING);
-    let parts = client.changed_predictions(node, since.map(|since| since.0)).await?;
+    let parts = client.changed_predictions_of(nodes, since.map(|since| since.0)).await?;
     let mut bytes = Vec::new();
     let parts = parts.map(move |part| -> Result<Received, Error> { receive(part?, &mut bytes) });
     match file {
@@ -105,29 +105,39 @@ async fn write(
 }
 
 /// Moves the rows into the two lists of their message.
-fn with_lists(received: Result<Received, Error>) -> Result<RecalledPredictions, Error> {
+fn with_lists(received: Result<Received, Error>) -> Result<Listed, Error> {
     let (mut part, rows) = received?;
-    if let Some(rows) = rows {
-        let all = predictions(&rows).ok_or_else(other_columns)?;
-        (part.predictions, part.undecided) =
-            all.into_iter().partition::<Vec<_>, _>(|one| one.reason.is_empty());
+    let mut undecided_features = Vec::new();
+    let Some(rows) = rows else { return Ok((part, undecided_features)) };
+    for (row, prediction) in predictions(&rows).ok_or_else(other_columns)?.into_iter().enumerate() {
+        if prediction.reason.is_empty() {
+            part.predictions.push(prediction);
+            // Earlier servers lack the column.
+            undecided_features.push(names(&rows, "undecided_features", row).unwrap_or_default());
+        } else {
+            part.undecided.push(prediction);
+        }
     }
-    Ok(part)
+    Ok((part, undecided_features))
+}
+
+/// A cell of a column with lists of features.
+fn names(rows: &RecordBatch, column: &str, row: usize) -> Option<Vec<String>> {
+    let names = rows.column_by_name(column)?.as_list_opt::<i32>()?.value(row);
+    Some(names.as_string_opt::<i32>()?.iter().flatten().map(str::to_owned).collect())
 }
 
 fn predictions(rows: &RecordBatch) -> Option<Vec<Prediction>> {
     let texts = |name: &str| rows.column_by_name(name)?.as_string_opt::<i32>();
     let (ids, models, reasons) = (texts("prediction_id")?, texts("model")?, texts("reason")?);
     let times = rows.column_by_name("as_of")?.as_primitive_opt::<TimestampMicrosecondType>()?;
-    let features = rows.column_by_name("features")?.as_list_opt::<i32>()?;
     let mut all = Vec::new();
     for (row, reason) in reasons.iter().enumerate() {
-        let names = features.value(row);
         all.push(Prediction {
             prediction_id: ids.value(row).to_owned(),
             as_of_us: times.value(row),
             model: models.value(row).to_owned(),
-            features: names.as_string_opt::<i32>()?.iter().flatten().map(str::to_owned).collect(),
+            features: names(rows, "features", row)?,
             reason: reason.unwrap_or_default().to_owned(),
         });
     }

@@ -1,13 +1,20 @@
-//! Works out how the store would have been without the rows of a recall, and which other rows cannot be trusted then.
+//! Works out how the store would have been without the rows of a recall and all withdrawn ones, and with their replacements. It also says
+//! which other rows cannot be trusted then.
 
+mod refreshes;
 mod repairs;
+mod withdrawn;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
+    sync::Arc,
 };
 
-use lineate_node::impact::{self, Verdict};
+use lineate_node::{
+    ViewRows, WantedRows,
+    impact::{self, Verdict},
+};
 use lineate_proto::v1::RecallPredictionsRequest;
 use lineate_state::{
     LoadId,
@@ -16,172 +23,337 @@ use lineate_state::{
     meta::{LoadState, Meta},
 };
 use lineate_training::Amendment;
-use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, Withdrawals, WithdrawnSpan};
+use lineate_types::{
+    EventIdentity, Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan,
+};
+use tokio::runtime::Handle;
 
 use self::repairs::Repairs;
-use super::{Reach, Start};
-use crate::{App, Result};
+use super::{
+    Reach,
+    start::{Cause, Start},
+};
+use crate::{App, Result, lineage};
 
-/// What would have been different without the rows of a recall.
-#[derive(Default)]
+/// What would have been different without some rows.
+#[derive(Clone, Default)]
 pub(in crate::explain) struct Amendments {
     pub(in crate::explain) of_histories: BTreeMap<HistoryId, Amendment>,
+    /// All rows that would have been different.
+    pub(in crate::explain) reach: Reach,
+    /// Whether withdrawn rows are left out that the request does not name.
+    pub(in crate::explain) has_unnamed_rows: bool,
     /// The histories with reached rows that no amendment covers.
     pub(in crate::explain) computed: BTreeSet<HistoryId>,
     /// The times of day at which a history had computed rows, which might have been for any key.
     pub(in crate::explain) uncertain: BTreeMap<HistoryId, Range<TimestampUs>>,
+    /// Like `uncertain`, for the rows that were computed from the named ones.
+    pub(in crate::explain) uncertain_by_named: BTreeMap<HistoryId, Range<TimestampUs>>,
+    /// The history of each replacement of a named load, and the commit time that the replacement has got.
+    pub(in crate::explain) named_places: BTreeSet<(HistoryId, TimestampUs)>,
+    /// The histories in which the replacement of a named load has rows that were created too late.
+    pub(in crate::explain) created_later: BTreeSet<HistoryId>,
     /// Why further predictions may have changed.
     pub(in crate::explain) incomplete: BTreeSet<String>,
-    /// What was assumed about the replacement.
+    /// What was assumed about the replacements.
     pub(in crate::explain) warnings: BTreeSet<String>,
     /// Further loads that would have been different, though the lineage may not lead to them.
     outdated: BTreeSet<Hash>,
-    /// The history and the record of each replacement.
-    replacements: Vec<(HistoryId, Hash)>,
+    /// The loads that have taken the place of others.
+    replacements: Vec<LoadState>,
+}
+
+/// What the amendment of each load needs to know.
+struct Recall<'a> {
+    app: &'a App,
+    /// The commit times of all replays.
+    replays: BTreeSet<TimestampUs>,
+    /// The histories of derived views.
+    derived: BTreeSet<HistoryId>,
+    /// The first commit time of the named rows.
+    first: TimestampUs,
+    now: TimestampUs,
 }
 
 impl Amendments {
-    /// Also returns the reach of all rows that would have been different. Blocks.
+    /// Also returns the reach of the named rows and their replacements, which decides what is searched and listed. Blocks.
     pub(in crate::explain) fn of(
         app: &App,
         request: &RecallPredictionsRequest,
         now: TimestampUs,
     ) -> Result<(Reach, Self)> {
-        let mut start = Start::of_request(app, request, now)?;
-        let mut reach = Reach::from_start(app, &start)?;
-        let mut amendments = Self::default();
+        let start = Start::of_request(app, request, now)?;
+        let catalog = app.catalog();
+        let derived = catalog.every_view().filter(|view| view.derived().is_some()).map(|view| view.history);
         let replays = replays(&app.node().meta().read());
-        let loads = amendments.remove_named_rows(&app.node().meta().read(), &start, &replays, now);
-        // Held rows can be withdrawn alone, so each history has its own replacements.
-        for (id, load) in loads {
-            let repairs = Repairs::of(app, id, &load, &replays, now)?;
-            amendments.add_repairs(&app.node().meta().read(), &load, repairs);
-        }
-        amendments.add_later_copies(&app.node().meta().read(), &replays, *start.commits.start());
-        if !amendments.outdated.is_subset(&start.records) {
-            start.records.extend(amendments.outdated.iter().copied());
-            // The models of these loads have not learned from the named rows.
-            let wider = Reach::from_start(app, &start)?;
-            reach.histories = wider.histories;
-            reach.incomplete = reach.incomplete.or(wider.incomplete);
-        }
-        let meta = app.node().meta().read();
-        for (history, record) in &amendments.replacements {
-            if let Some(rows) = reach.histories.get_mut(history) {
-                rows.has_erased |= meta.has_erased_rows(record);
+        let recall = Recall { app, replays, derived: derived.collect(), first: start.first, now };
+
+        // The models of outdated loads have not learned from the named rows.
+        let mut reach = Reach::from_start(app, &start)?;
+        let mut named = Self::default();
+        named.leave_out(&recall, &start)?;
+        named.follow_lineage(app, start.clone(), Some(&reach))?;
+        reach.histories.clone_from(&named.reach.histories);
+
+        // A value can also have come from other withdrawn rows, such as those of the next bad night.
+        let mut all = match withdrawn::with_other_withdrawals(&recall, &start, &named)? {
+            Some((wider, outdated)) => {
+                let mut all = Self { has_unnamed_rows: true, outdated, ..Self::default() };
+                all.leave_out(&recall, &wider)?;
+                all.follow_lineage(app, wider, None)?;
+                all
             }
+            None => named.clone(),
+        };
+        all.note_later_created(&recall, &named.replacements)?;
+        all.replace_refreshes(&recall)?;
+
+        let meta = app.node().meta().read();
+        named.add_computed_rows(&meta);
+        all.add_computed_rows(&meta);
+        for part in &named.replacements {
+            let Some(rows) = reach.histories.get_mut(&part.history) else { continue };
+            let place = all.of_histories.get(&part.history).and_then(|one| one.place_of(part.commit_time));
+            all.named_places.extend(place.map(|place| (part.history, place)));
+            rows.loads.insert(part.commit_time, Verdict::Affected);
         }
-        amendments.add_computed_rows(&meta, &reach);
-        Ok((reach, amendments))
+        reach.incomplete = reach.incomplete.or(named.reach.incomplete).or(all.reach.incomplete);
+        all.uncertain_by_named = named.uncertain;
+        all.incomplete.extend(named.incomplete);
+        all.warnings.extend(named.warnings);
+        Ok((reach, all))
     }
 
-    /// Returns the loads that can have a replacement.
-    fn remove_named_rows(
-        &mut self,
-        meta: &Meta,
-        start: &Start,
-        replays: &BTreeSet<TimestampUs>,
-        now: TimestampUs,
-    ) -> Vec<(LoadId, LoadState)> {
-        // A refresh and a replay also take earlier rows away, so hiding their rows does not undo them.
-        let derived = meta.catalog().every_view().filter(|view| view.derived().is_some());
-        let derived: BTreeSet<HistoryId> = derived.map(|view| view.history).collect();
-        let is_removed = |load: &LoadState| {
-            start.records.contains(&load.record)
-                && !derived.contains(&load.history)
-                && !replays.contains(&load.commit_time)
+    /// Leaves out the rows of a start, and puts the replacements of its loads in their places.
+    fn leave_out(&mut self, recall: &Recall<'_>, start: &Start) -> Result<()> {
+        let shared_meta = recall.app.node().meta();
+        let mut loads: Vec<(LoadId, LoadState, Cause)> = {
+            let meta = shared_meta.read();
+            let with_cause = |(record, cause): (&Hash, &Cause)| {
+                let (id, load) = impact::load_of(&meta, *record).filter(|(_, load)| recall.can_hide(load))?;
+                Some((id, load.clone(), *cause))
+            };
+            start.causes.iter().filter_map(with_cause).collect()
         };
-        let (first, last) = (*start.commits.start(), *start.commits.end());
-        for history in start.pushed_to.difference(&derived) {
-            let kept = meta.loads_of(*history).map(|(_, load)| load).filter(|load| !is_removed(load));
-            let kept =
-                kept.map(|load| WithdrawnSpan { first: load.commit_time, last: load.commit_time, at: now });
-            let spans = Withdrawals::default().with(kept).rest_of(WithdrawnSpan { first, last, at: now });
-            self.of_histories
-                .entry(*history)
-                .or_default()
-                .remove(spans.iter().map(|span| (span.first, span.last)));
-        }
-        if !start.pushed_to.is_empty() {
-            return Vec::new();
-        }
-        let loads = start.records.iter().filter_map(|record| impact::load_of(meta, *record));
-        let loads: Vec<(LoadId, LoadState)> =
-            loads.filter(|(_, load)| is_removed(load)).map(|(id, load)| (id, load.clone())).collect();
-        for (_, load) in &loads {
+        loads.sort_by_key(|(_, load, _)| load.commit_time);
+
+        // The loads of a period that still count have no replacement, but can be one.
+        let (loads, remaining): (Vec<_>, Vec<_>) = loads.into_iter().partition(|(_, load, cause)| {
+            *cause != Cause::InPeriod || shared_meta.read().withdrawn_at(load).is_some()
+        });
+        for (_, load, _) in &loads {
             self.of_histories.entry(load.history).or_default().remove([(load.commit_time, load.commit_time)]);
         }
-        self.note_earlier_copies(meta, &loads);
-        loads
-    }
 
-    /// Notes the releases and replays from the commit time `first` on.
-    fn add_later_copies(&mut self, meta: &Meta, replays: &BTreeSet<TimestampUs>, first: TimestampUs) {
-        self.note_overruled_held_rows(meta, first);
-        // A later replay has copies of the rows.
-        for history in self.of_histories.keys() {
-            let copies = replays.range(first..).filter_map(|at| meta.load_committed_at(*history, *at));
-            self.outdated.extend(copies.map(|(_, load)| load.record));
-        }
-    }
-
-    /// When one file is withdrawn, the others get a new load. Lookups before then saw them in the old one.
-    fn note_earlier_copies(&mut self, meta: &Meta, loads: &[(LoadId, LoadState)]) {
-        for (_, load) in loads {
-            let has_its_files =
-                |old: &LoadState| old.files.iter().any(|file| file.is_some() && load.files.contains(file));
-            let replaced = meta.withdrawals().iter().find(|one| one.at == load.commit_time);
-            if let Some(rows @ WithdrawnRows::Load(id)) = replaced.map(|one| &one.rows)
-                && meta.load(*id).is_some_and(has_its_files)
-            {
-                let old = impact::title_of_rows(meta, rows);
-                self.incomplete
-                    .insert(format!("some of these files were served from {old} before; recall that load"));
+        // Held rows can be withdrawn alone, so each history has its own replacements. A withdrawn replacement is amended with its load.
+        let mut amended: BTreeSet<Hash> = BTreeSet::new();
+        for (id, load, cause) in &loads {
+            if amended.contains(&load.record) {
+                continue;
             }
+            let mut repairs =
+                Repairs::of(recall.app, *id, load, &recall.replays, &self.replacements, recall.now)?;
+            amended.extend(repairs.withdrawn.values().map(|load| load.record));
+            if *cause != Cause::InPeriod {
+                repairs.parts.retain(|_, part| start.causes.get(&part.record) != Some(&Cause::InPeriod));
+            }
+            let meta = shared_meta.read();
+            if *cause == Cause::Named {
+                self.note_earlier_copy(&meta, load, start);
+            }
+            self.add_repairs(recall, &meta, (load, *cause), repairs);
         }
+
+        let meta = shared_meta.read();
+        self.remove_pushed_rows(recall, &meta, start);
+        let is_moved = |load: &LoadState| {
+            self.of_histories.get(&load.history).is_some_and(|one| one.place_of(load.commit_time).is_some())
+        };
+        let unreplaced: BTreeSet<TimestampUs> = remaining
+            .iter()
+            .filter(|(_, load, _)| !is_moved(load))
+            .map(|(_, load, _)| load.commit_time)
+            .collect();
+        if !unreplaced.is_empty() && !self.has_unnamed_rows {
+            self.warnings.insert(format!(
+                "compared with no replacement for {} of the loads in this period; right rows that are not replaced count as changes, \
+                 too; to leave out only the bad loads, name them",
+                unreplaced.len()
+            ));
+        }
+        Ok(())
     }
 
-    /// A release leaves out the held rows that a later write has corrected, and does not record which write that was. `first` is the
-    /// first commit time of the named rows.
-    fn note_overruled_held_rows(&mut self, meta: &Meta, first: TimestampUs) {
-        let replaced = self.outdated.iter().filter_map(|record| impact::load_of(meta, *record));
-        let last = replaced.map(|(_, load)| load.commit_time).max().unwrap_or(first);
-        for history in self.of_histories.keys() {
-            let end = meta.withdrawn(*history).at(last).unwrap_or(TimestampUs::MAX);
-            for (id, load) in meta.loads_after(*history, first).take_while(|(_, load)| load.commit_time < end)
-            {
-                let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
-                let Some(held) = from.filter(|view| holds_rows_of(view).is_some()) else { continue };
-                let tombstones = meta.load_committed_at(held.history, load.commit_time);
-                if tombstones.is_some_and(|(_, tombstones)| tombstones.rows > load.rows) {
-                    let release = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
-                    self.incomplete.insert(format!(
-                        "without these rows, {release} may have released more held rows, which the corrected values lack"
-                    ));
-                    break;
+    /// Leaves out the pushed rows of a start, with its loads among them.
+    fn remove_pushed_rows(&mut self, recall: &Recall<'_>, meta: &Meta, start: &Start) {
+        let span = |first: TimestampUs, last: TimestampUs| WithdrawnSpan { first, last, at: recall.now };
+        let is_removed = |load: &LoadState| start.causes.contains_key(&load.record) && recall.can_hide(load);
+        for pushed in &start.pushes {
+            let (first, last) = (*pushed.commits.start(), *pushed.commits.end());
+            for history in pushed.histories.difference(&recall.derived) {
+                let kept = meta.loads_between(*history, first, last).filter(|(_, load)| !is_removed(load));
+                let kept = Withdrawals::default()
+                    .with(kept.map(|(_, load)| span(load.commit_time, load.commit_time)));
+                let spans = kept.rest_of(span(first, last));
+                self.of_histories
+                    .entry(*history)
+                    .or_default()
+                    .remove(spans.iter().map(|span| (span.first, span.last)));
+                if last >= recall.first {
+                    self.add_later_copies(recall, meta, *history, first..TimestampUs::MAX);
+                    self.note_overruled_held_rows(recall, meta, *history, first..TimestampUs::MAX);
                 }
             }
         }
     }
 
+    /// Finds all rows that would have been different. `known` is the reach of the start itself.
+    fn follow_lineage(&mut self, app: &App, mut start: Start, known: Option<&Reach>) -> Result<()> {
+        let mut records: BTreeSet<Hash> = start.records.union(&self.outdated).copied().collect();
+        for part in &self.replacements {
+            records.remove(&part.record);
+        }
+        self.reach = match known.filter(|_| records == start.records) {
+            Some(known) => known.clone(),
+            None => {
+                start.records = records;
+                Reach::from_start(app, &start)?
+            }
+        };
+        let meta = app.node().meta().read();
+        for part in &self.replacements {
+            if let Some(rows) = self.reach.histories.get_mut(&part.history) {
+                rows.has_erased |= meta.has_erased_rows(&part.record);
+                rows.until = rows.until.max(meta.clock_corrections().time_of(part.commit_time));
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the rows of replacements that were created too late for their place, and notes those of the `named` ones.
+    fn note_later_created(&mut self, recall: &Recall<'_>, named: &[LoadState]) -> Result<()> {
+        let (node, catalog) = (recall.app.node(), recall.app.catalog());
+        let clock = node.time().clock_corrections();
+        let views = self.replacements.iter().filter_map(|part| catalog.view_by_id(part.view));
+        let views: BTreeMap<HistoryId, &ViewDefinition> =
+            views.filter(|view| view.created_time.is_some()).map(|view| (view.history, view)).collect();
+        for (history, view) in views {
+            let Some((amendment, rows)) = self.of_histories.get_mut(&history).zip(recall.open_rows(view)?)
+            else {
+                continue;
+            };
+            let delay = lineate_node::late_changes(&node.meta().read(), view, view.revision);
+            let late_parts = amendment.find_later_created(&rows, &clock, delay)?;
+            for part in
+                named.iter().filter(|part| part.history == history && late_parts.contains(&part.commit_time))
+            {
+                self.created_later.insert(history);
+                let id = node.meta().read().load_of_record(&part.record).map(|(id, _)| id);
+                self.incomplete
+                    .extend(id.filter(|_| holds_rows_of(view).is_none()).map(repairs::dated_later));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the replays with some commit times, which have copies of the rows of a history.
+    fn add_later_copies(
+        &mut self,
+        recall: &Recall<'_>,
+        meta: &Meta,
+        history: HistoryId,
+        times: Range<TimestampUs>,
+    ) {
+        let copies = recall.replays.range(times).filter_map(|at| meta.load_committed_at(history, *at));
+        self.outdated.extend(copies.map(|(_, load)| load.record));
+    }
+
+    /// When one file is withdrawn, the others get a new load. Lookups before then saw them in the old one.
+    fn note_earlier_copy(&mut self, meta: &Meta, load: &LoadState, start: &Start) {
+        let has_its_files = |old: &LoadState| {
+            old.files.iter().any(|file| file.is_some() && load.files.contains(file))
+                && !start.records.contains(&old.record)
+        };
+        let replaced = meta.withdrawals().iter().find(|one| one.at == load.commit_time);
+        if let Some(rows @ WithdrawnRows::Load(id)) = replaced.map(|one| &one.rows)
+            && meta.load(*id).is_some_and(has_its_files)
+        {
+            let old = impact::title_of_rows(meta, rows);
+            self.incomplete
+                .insert(format!("some of these files were served from {old} before; recall that load"));
+        }
+    }
+
+    /// A release leaves out the held rows that a later write has corrected, and does not record which write that was. `times` are the
+    /// commit times at which the rows that are left out have counted.
+    fn note_overruled_held_rows(
+        &mut self,
+        recall: &Recall<'_>,
+        meta: &Meta,
+        history: HistoryId,
+        times: Range<TimestampUs>,
+    ) {
+        for (id, load) in
+            meta.loads_after(history, times.start).take_while(|(_, load)| load.commit_time < times.end)
+        {
+            let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+            let Some(held) = from.filter(|view| holds_rows_of(view).is_some()) else { continue };
+            let tombstones = meta.load_committed_at(held.history, load.commit_time);
+            if tombstones.is_some_and(|(_, tombstones)| tombstones.rows > load.rows) {
+                let release = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
+                self.incomplete.insert(match recall.app.may_use(&held.project) {
+                    true => format!(
+                        "without these rows, {release} may have released more held rows, which the corrected values lack"
+                    ),
+                    false => lineage::HIDDEN.to_owned(),
+                });
+                break;
+            }
+        }
+    }
+
     /// Puts the last replacements of a load in its place, and leaves out those in between.
-    fn add_repairs(&mut self, meta: &Meta, load: &LoadState, repairs: Repairs) {
-        let Repairs { withdrawn, parts, incomplete, warnings } = repairs;
+    fn add_repairs(
+        &mut self,
+        recall: &Recall<'_>,
+        meta: &Meta,
+        (load, cause): (&LoadState, Cause),
+        repairs: Repairs,
+    ) {
+        let Repairs { withdrawn, mut parts, incomplete, warnings } = repairs;
         let (history, place) = (load.history, load.commit_time);
-        self.incomplete.extend(incomplete);
-        self.warnings.extend(warnings);
+        let last = withdrawn.keys().next_back().copied().unwrap_or(place);
+        let withdrawn_at = meta.withdrawn(history).at(last).unwrap_or(TimestampUs::MAX);
+        let repaired_at = parts.keys().copied().fold(withdrawn_at, TimestampUs::max);
+
+        // What was repaired before the named rows came is no concern of this recall.
+        if repaired_at >= recall.first {
+            match meta.catalog().view_by_id(load.view).is_some_and(|view| recall.app.may_use(&view.project)) {
+                true => {
+                    self.incomplete.extend(incomplete);
+                    self.warnings.extend(warnings);
+                }
+                false => self.incomplete.extend((!incomplete.is_empty()).then(|| lineage::HIDDEN.to_owned())),
+            }
+        }
+        let copied_until = if cause == Cause::Withdrawn { repaired_at } else { TimestampUs::MAX };
+        self.add_later_copies(recall, meta, history, place..copied_until);
+        self.note_overruled_held_rows(recall, meta, history, place..withdrawn_at);
+
+        // A replacement that is named itself stays out, and one that replaces several loads takes the place of the first.
         self.outdated.extend(withdrawn.values().map(|load| load.record));
         let amendment = self.of_histories.entry(history).or_default();
         amendment.remove(withdrawn.keys().map(|time| (*time, *time)));
+        parts.retain(|time, _| !amendment.covers(*time, *time));
         if !parts.is_empty() {
             amendment.replace(place, &parts.keys().copied().collect::<Vec<_>>());
         }
-        for part in parts.values() {
-            self.replacements.push((history, part.record));
-            self.outdated.extend(refreshes_that_missed(meta, part, place));
-            self.outdated.extend(releases_that_missed(meta, part, place));
-            self.outdated.extend(fills_that_missed(meta, part, place));
-            self.remove_repeated_files(meta, part, place);
+        for part in parts.into_values() {
+            self.outdated.extend(refreshes_that_missed(meta, &part, place));
+            self.outdated.extend(releases_that_missed(meta, &part, place));
+            self.outdated.extend(fills_that_missed(meta, &part, place));
+            self.remove_repeated_files(meta, &part, place);
+            self.replacements.push(part);
         }
     }
 
@@ -211,9 +383,16 @@ impl Amendments {
         }
     }
 
-    fn add_computed_rows(&mut self, meta: &Meta, reach: &Reach) {
+    fn add_computed_rows(&mut self, meta: &Meta) {
         let (clock, none) = (meta.clock_corrections(), Amendment::default());
-        for (history, rows) in &reach.histories {
+        let has_missed_replacement = meta.filling_loads().any(|(_, fill)| {
+            self.replacements.iter().any(|part| {
+                let place =
+                    self.of_histories.get(&part.history).and_then(|one| one.place_of(part.commit_time));
+                place.is_some_and(|place| (place..part.commit_time).contains(&fill.commit_time))
+            })
+        });
+        for (history, rows) in &self.reach.histories {
             let amendment = self.of_histories.get(history).unwrap_or(&none);
             if !rows.seals.is_empty()
                 || rows.pushes.iter().any(|(commits, _)| !amendment.covers(*commits.start(), *commits.end()))
@@ -231,14 +410,32 @@ impl Amendments {
                     continue;
                 }
                 self.computed.insert(*history);
-                // Without a replacement, a fill would only have copied fewer rows.
-                if load.filled_from.is_none() || !self.replacements.is_empty() {
+                // Unless a fill came between a load and its replacement, each would only have copied fewer rows.
+                if load.filled_from.is_none() || has_missed_replacement {
                     let end = withdrawn.at(commit).map_or(TimestampUs::MAX, |at| clock.time_of(at));
                     let period = self.uncertain.entry(*history).or_insert(clock.time_of(commit)..end);
                     period.end = period.end.max(end);
                 }
             }
         }
+    }
+}
+
+impl Recall<'_> {
+    /// A refresh and a replay also take earlier rows away, so hiding their rows does not undo them.
+    fn can_hide(&self, load: &LoadState) -> bool {
+        !self.derived.contains(&load.history) && !self.replays.contains(&load.commit_time)
+    }
+
+    /// All rows of a view. `None` if it was removed.
+    fn open_rows(&self, view: &ViewDefinition) -> Result<Option<ViewRows>> {
+        if !self.app.catalog().histories().contains(&view.history) {
+            return Ok(None);
+        }
+        let reads = self.app.node().reads();
+        let opening =
+            reads.open_rows(Arc::new(view.clone()), self.now, WantedRows::EVERYTHING, Arc::default());
+        Ok(Some(Handle::current().block_on(opening)?))
     }
 }
 

@@ -1,7 +1,10 @@
 //! Finds the predictions whose values would have been different without the reached rows.
 //!
 //! One join over the amended rows clears most predictions. Only those that differ from it, or may be lookups of the past, are also repeated
-//! as they really were. That finds their mode, and shows that the difference is due to the amendment.
+//! as they really were. That finds their mode, and shows that the difference is due to the amendment. `named_rows` then drops the
+//! predictions that only other withdrawn rows have changed.
+
+mod named_rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +13,7 @@ use arrow::{
     compute::{nullif, take, take_record_batch},
     datatypes::Field,
 };
-use lineate_node::{Error as NodeError, impact::Verdict};
+use lineate_node::{Error as NodeError, OnDemandInput, impact::Verdict};
 use lineate_segment::schema::COMMIT_TIME_COLUMN;
 use lineate_training::{
     InputVerdict, LookupComparison, LookupMode, RepeatedLookups, RowLoss, differing_rows,
@@ -18,7 +21,7 @@ use lineate_training::{
 use lineate_types::{MatchMode, TimestampUs, ViewDefinition};
 
 use super::{
-    ComparedRows, DIFFERS, Search,
+    ComparedRows, DIFFERS, Search, UNSETTLED,
     other_modes::{FITS, PastLookup, TRIED_COMMITS, UNTRIED},
     table::Entries,
 };
@@ -61,10 +64,12 @@ enum Cell {
 /// Why a corrected value is unknown. Numbers are positions of inputs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Doubt {
+    CreatedLater(usize),
     Computed(usize),
     Lost(RowLoss, usize),
     NotLogged,
     NotRepeated,
+    Unsettled,
     OtherMode,
     UntriedModes,
 }
@@ -80,9 +85,10 @@ impl Comparer<'_, '_> {
         let mut features = self.corrected(&assumed)?;
         let past = self.search.past_lookups(&assumed, &BTreeSet::new());
 
-        // Repeat the suspects as they were.
+        // Repeat the suspects as they were. Only that shows which keys have lost rows to the erasure of another.
+        let suspects_all = repeated.has_other_erasures();
         let mut suspects: Vec<usize> =
-            (0..rows.num_rows()).filter(|row| is_listed(&features, *row)).collect();
+            (0..rows.num_rows()).filter(|row| suspects_all || is_listed(&features, *row)).collect();
         suspects.extend(past.iter().flat_map(|(_, past)| past).map(|lookup| lookup.row));
         suspects.sort_unstable();
         suspects.dedup();
@@ -96,9 +102,11 @@ impl Comparer<'_, '_> {
         }
 
         self.add_doubts(&batch, &mut features)?;
+        let mut ambiguous = BTreeSet::new();
         for (logged, past) in past.iter().take(TRIED_COMMITS) {
-            self.try_modes(&batch, *logged, past, &mut features)?;
+            ambiguous.extend(self.try_modes(&batch, *logged, past, &mut features)?);
         }
+        self.clear_without_named_rows(&batch, &ambiguous, &mut features)?;
         for lookup in past.iter().skip(TRIED_COMMITS).flat_map(|(_, past)| past) {
             if lookup.is_logged_late && lookup.has_later_rows && !is_listed(&features, lookup.row) {
                 for feature in &mut features {
@@ -137,10 +145,15 @@ impl Comparer<'_, '_> {
         let verdicts = self.verdicts(batch, features)?;
         let may_uncover = self.may_uncover_erased(batch, &verdicts)?;
         let logged = times_in(batch.rows, COMMIT_TIME_COLUMN);
-        for Corrected { column, cells, .. } in features {
+        for position in 0..features.len() {
+            // An expression comes after the stored features that it uses.
+            let (earlier, rest) = features.split_at_mut(position);
+            let spared = self.spared_by_erasures(batch, &rest[0], earlier)?;
+            let Corrected { column, cells, .. } = &mut rest[0];
             let inputs = self.amended.inputs_of(*column);
             let reached: Vec<&ReachedRows> = inputs.iter().filter_map(|input| self.reached(*input)).collect();
             let since = reached.iter().map(|rows| rows.since).min().unwrap_or(TimestampUs::MAX);
+            let until = reached.iter().map(|rows| rows.until).max().unwrap_or(TimestampUs::MAX);
             let has_erased = reached.iter().any(|rows| rows.has_erased);
             let mut doubtful = Vec::new();
             for input in inputs {
@@ -164,24 +177,80 @@ impl Comparer<'_, '_> {
                     continue;
                 }
                 // Rows that were erased by another key only matter if the remaining ones give another value, or the load had or hid some.
-                let all_losses_count = has_erased || may_uncover[row] || differs || *cell != Cell::Same;
+                let is_same = !differs && *cell == Cell::Same;
+                let all_losses_count = (has_erased || may_uncover[row] || !is_same) && !spared[row];
+                let is_after_repair = is_same && batch.lookups.times()[row] >= until;
                 let doubt = doubtful.iter().find_map(|(input, verdicts, uncertain)| {
-                    let InputVerdict { verdict, loss } = verdicts[row];
+                    let InputVerdict { verdict, lacks_later_created, loss } = verdicts[row];
+                    if lacks_later_created {
+                        return Some(Doubt::CreatedLater(*input));
+                    }
                     if verdict != Verdict::NotAffected
                         || uncertain.is_some_and(|times| times.contains(&seen_until))
                     {
                         return Some(Doubt::Computed(*input));
                     }
-                    let loss = loss.filter(|loss| all_losses_count || *loss != RowLoss::OtherErasure)?;
+                    let loss = loss.filter(|loss| match loss {
+                        RowLoss::OtherErasure => all_losses_count && !is_after_repair,
+                        RowLoss::Retention | RowLoss::Erasure | RowLoss::Removal => !is_after_repair,
+                    })?;
                     Some(Doubt::Lost(loss, *input))
                 });
                 let is_unexplained = differs || (!comparison.is_settled && *cell != Cell::Same);
-                if let Some(doubt) = doubt.or(is_unexplained.then_some(Doubt::NotRepeated)) {
+                let unexplained = if comparison.is_settled { Doubt::NotRepeated } else { Doubt::Unsettled };
+                if let Some(doubt) = doubt.or(is_unexplained.then_some(unexplained)) {
                     *cell = Cell::Unknown(doubt);
                 }
             }
         }
         Ok(())
+    }
+
+    /// For each lookup, whether the log shows that rows which were erased by another key would not change the corrected value of a feature.
+    fn spared_by_erasures(
+        &self,
+        batch: &ComparedRows<'_>,
+        feature: &Corrected,
+        earlier: &[Corrected],
+    ) -> Result<Vec<bool>> {
+        let (plan, mut spared) = (&self.service.plan, vec![false; batch.rows.num_rows()]);
+        if !self.amended.has_other_erasures() {
+            return Ok(spared);
+        }
+        let Some(position) = feature.column.checked_sub(plan.stored_features()) else {
+            // The log says nothing about a corrected key, or about the erased rows of a replacement.
+            let has_logged_key = self
+                .amended
+                .inputs_of(feature.column)
+                .iter()
+                .skip(1)
+                .all(|input| self.reached(*input).is_none());
+            let own = self.amended.inputs_of(feature.column).first().and_then(|input| self.reached(*input));
+            if has_logged_key && own.is_some_and(|rows| !rows.has_erased) {
+                spared = self.amended.spared_by_erasures(
+                    batch.lookups,
+                    batch.comparisons,
+                    feature.column,
+                    &feature.values,
+                )?;
+            }
+            return Ok(spared);
+        };
+
+        // An expression is known if all its features are. Hidden ones are not in the log.
+        let expression = plan.on_demand.as_ref().and_then(|on_demand| on_demand.columns.get(position));
+        spared.fill(true);
+        for input in &expression.expect(IN_PLAN).inputs {
+            let OnDemandInput::Feature(column) = *input else { continue };
+            let is_logged = column < plan.stored_features() && batch.lookups.values(column).is_some();
+            let corrected = earlier.iter().find(|stored| stored.column == column);
+            for (row, (is_spared, comparison)) in spared.iter_mut().zip(batch.comparisons).enumerate() {
+                *is_spared &= is_logged
+                    && !comparison.differing.contains(&column)
+                    && corrected.is_none_or(|stored| stored.doubt(row).is_none());
+            }
+        }
+        Ok(spared)
     }
 
     /// Whether each lookup has used reached rows, if these can have hidden a row that was erased by another key, or led away from its key.
@@ -194,7 +263,7 @@ impl Comparer<'_, '_> {
         let is_erased = |verdict: &InputVerdict| verdict.loss == Some(RowLoss::OtherErasure);
         let mut used = vec![false; batch.rows.num_rows()];
         if verdicts.values().flatten().any(is_erased) {
-            for (row, _) in self.search.dependent_as_compared(batch, TimestampUs::MIN)? {
+            for (row, _) in batch.dependent_on(&self.amendments.reach, TimestampUs::MIN)? {
                 used[row] = true;
             }
         }
@@ -233,14 +302,15 @@ impl Comparer<'_, '_> {
         Ok(verdicts)
     }
 
-    /// Marks the values of one commit of the log that another mode, which fits as well, would correct differently.
+    /// Marks the values of one commit of the log that another mode, which fits as well, would correct differently. Returns their rows.
     fn try_modes(
         &self,
         batch: &ComparedRows<'_>,
         logged: TimestampUs,
         past: &[PastLookup],
         features: &mut [Corrected],
-    ) -> Result<()> {
+    ) -> Result<Vec<usize>> {
+        let mut ambiguous = Vec::new();
         let is_default =
             |mode: MatchMode| self.service.plan.views.iter().all(|plan| plan.view.default_mode() == mode);
         let mut modes = vec![LookupMode::Default(logged)];
@@ -267,10 +337,11 @@ impl Comparer<'_, '_> {
             for (feature, rows) in features.iter_mut().zip(of_features) {
                 for row in rows {
                     feature.cells[row] = Cell::Unknown(feature.doubt(row).unwrap_or(Doubt::OtherMode));
+                    ambiguous.push(row);
                 }
             }
         }
-        Ok(())
+        Ok(ambiguous)
     }
 
     /// For each feature, those of some rows whose corrected values would be different or unknown in the modes of `comparisons`.
@@ -304,16 +375,19 @@ impl Comparer<'_, '_> {
         let mut entries = Entries::default();
         let mut reasons: BTreeMap<Doubt, String> = BTreeMap::new();
         for row in listed.iter().copied() {
-            let differing = features.iter().filter(|feature| feature.cells[row] != Cell::Same);
-            let names = differing.map(|feature| self.field(feature.column).name().as_str());
-            let at = batch.lookups.times()[row];
-            match features.iter().filter_map(|feature| feature.doubt(row)).min() {
-                Some(doubt) => {
-                    let reason = reasons.entry(doubt).or_insert_with(|| self.reason(doubt));
-                    entries.push(at, Some(reason.as_str()), names);
-                }
-                None => entries.push(at, None, names),
-            }
+            let names = |is_wanted: fn(Cell) -> bool| -> Vec<&str> {
+                let wanted = features.iter().filter(|feature| is_wanted(feature.cells[row]));
+                wanted.map(|feature| self.field(feature.column).name().as_str()).collect()
+            };
+            let differing = names(|cell| cell != Cell::Same);
+            let undecided = names(|cell| matches!(cell, Cell::Unknown(_)));
+
+            // One certain change makes a prediction a changed one.
+            let doubt = features.iter().filter_map(|feature| feature.doubt(row)).min();
+            let doubt = doubt.filter(|_| undecided.len() == differing.len());
+            let reason =
+                doubt.map(|doubt| reasons.entry(doubt).or_insert_with(|| self.reason(doubt)).as_str());
+            entries.push(batch.lookups.times()[row], reason, &differing, &undecided);
         }
         let positions = indices(&listed);
         for feature in features {
@@ -333,9 +407,16 @@ impl Comparer<'_, '_> {
                     self.view(input)
                 )
             }
+            Doubt::CreatedLater(input) => {
+                format!(
+                    "a replacement in {} has rows for its key that were created after the lookup",
+                    self.view(input)
+                )
+            }
             Doubt::Lost(loss, input) => lost_rows(loss, self.view(input)),
             Doubt::NotLogged => "the log lacks a feature that may have been different".to_owned(),
             Doubt::NotRepeated => DIFFERS.to_owned(),
+            Doubt::Unsettled => UNSETTLED.to_owned(),
             Doubt::OtherMode => FITS.to_owned(),
             Doubt::UntriedModes => UNTRIED.to_owned(),
         }
@@ -351,7 +432,7 @@ impl Comparer<'_, '_> {
     }
 
     fn reached(&self, input: usize) -> Option<&ReachedRows> {
-        self.search.reach.in_view(self.view(input))
+        self.amendments.reach.in_view(self.view(input))
     }
 }
 

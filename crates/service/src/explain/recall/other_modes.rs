@@ -109,7 +109,7 @@ impl Search<'_> {
             let comparisons = batch.repeated.compare_in(&lookups, mode)?;
             let assumed =
                 ComparedRows { rows: &rows, lookups: &lookups, comparisons: &comparisons, ..*batch };
-            for (position, prediction) in self.dependent_as_compared(&assumed, after)? {
+            for (position, prediction) in assumed.dependent_on(&self.reach, after)? {
                 if let Some((lookup, comparison)) = past.get(position).zip(comparisons.get(position))
                     && comparison.differing.len() <= lookup.differing
                 {

@@ -20,6 +20,8 @@ use crate::explain::logged::{self, LoggedService, texts_in, times_in};
 /// The key of a column's metadata that says what it holds: `output`, `sent`, `served` or `corrected`.
 const ROLE: &str = "lineate.role";
 const CORRECTED: &str = "corrected";
+/// The last column. It is null for a prediction whose features are all decided.
+const UNDECIDED_FEATURES: &str = "undecided_features";
 
 /// The columns of the table.
 pub(super) struct Table {
@@ -35,6 +37,9 @@ pub(super) struct Entries {
     statuses: StringBuilder,
     reasons: StringBuilder,
     features: ListBuilder<StringBuilder>,
+    undecided_features: ListBuilder<StringBuilder>,
+    /// How many of the changed predictions have undecided features.
+    pub(super) partly_corrected: usize,
     /// The values of some columns of the service, by their positions. The other columns keep their logged values.
     pub(super) corrected: HashMap<usize, ArrayRef>,
 }
@@ -50,20 +55,20 @@ struct ServiceColumn<'a> {
 }
 
 impl Entries {
-    /// Adds a prediction, which is undecided if it has a reason.
-    pub(super) fn push<'a>(
+    /// Adds a prediction, which is undecided if it has a reason. `undecided` are those of its `features` without a corrected value.
+    pub(super) fn push(
         &mut self,
         at: TimestampUs,
         reason: Option<&str>,
-        features: impl Iterator<Item = &'a str>,
+        features: &[&str],
+        undecided: &[&str],
     ) {
         self.times.push(at.0);
         self.statuses.append_value(if reason.is_some() { "undecided" } else { "changed" });
         self.reasons.append_option(reason);
-        for feature in features {
-            self.features.values().append_value(feature);
-        }
-        self.features.append(true);
+        self.features.append_value(features.iter().map(Some));
+        self.undecided_features.append_option((!undecided.is_empty()).then(|| undecided.iter().map(Some)));
+        self.partly_corrected += usize::from(reason.is_none() && !undecided.is_empty());
     }
 }
 
@@ -85,6 +90,7 @@ impl Table {
         let mut positions = HashMap::new();
         let mut namesakes: HashMap<String, usize> =
             fields.iter().map(|field| (field.name().clone(), 1)).collect();
+        namesakes.insert(UNDECIDED_FEATURES.to_owned(), 1);
         for (log, service) in services {
             let schema = ranked_history_schema(log);
             for ServiceColumn { role, name, logged, .. } in columns_of(service) {
@@ -100,6 +106,7 @@ impl Table {
                 });
             }
         }
+        fields.push(Field::new(UNDECIDED_FEATURES, DataType::new_list(DataType::Utf8, true), true));
         Self { fields, positions }
     }
 
@@ -130,6 +137,7 @@ impl Table {
             Arc::new(entries.features.finish()),
         ];
         let mut filled: HashMap<usize, ArrayRef> = HashMap::new();
+        filled.insert(self.fields.len() - 1, Arc::new(entries.undecided_features.finish()));
         for ServiceColumn { role, name, logged, feature } in service.map(columns_of).unwrap_or_default() {
             let Some(logged) = rows.column_by_name(logged) else { continue };
             let Some(position) = self.positions.get(&(role, name, logged.data_type().clone())) else {

@@ -9,11 +9,7 @@ use lineate_ledger::Record;
 use lineate_node::watched_path;
 use lineate_state::{
     LoadId,
-    catalog::{
-        sources::{Known, Source},
-        watches::holds_rows_of,
-    },
-    command::WithdrawnRows,
+    catalog::{sources::Source, watches::holds_rows_of},
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, TimestampUs};
@@ -44,21 +40,19 @@ struct RepairSearch<'a> {
     now: TimestampUs,
     /// The loads of a mirror only have differences, so they cannot take the place of a file.
     is_mirror: bool,
-    /// Whether the source gives rows the times of their files.
-    is_dated: bool,
-    has_created_time: bool,
     /// The loads of which `--replace` has named files, but which cannot be moved.
     unmoved: Vec<(LoadId, LoadState)>,
     found: Repairs,
 }
 
 impl Repairs {
-    /// `replays` has the commit times of all replays.
+    /// `replays` has the commit times of all replays. `moved` are the replacements of earlier loads.
     pub(super) fn of(
         app: &App,
         id: LoadId,
         bad: &LoadState,
         replays: &BTreeSet<TimestampUs>,
+        moved: &[LoadState],
         now: TimestampUs,
     ) -> Result<Self> {
         let catalog = app.catalog();
@@ -71,8 +65,6 @@ impl Repairs {
             replays,
             now,
             is_mirror: source.is_some_and(Source::mirrors_or_compares),
-            is_dated: source.is_some_and(|source| source.known == Known::Source),
-            has_created_time: view.is_some_and(|view| view.created_time.is_some()),
             unmoved: Vec::new(),
             found: Self::default(),
         };
@@ -90,7 +82,7 @@ impl Repairs {
         if view.is_timeless() {
             search.note_later_rows();
         }
-        search.note_gaps()?;
+        search.note_gaps(moved)?;
         Ok(search.found)
     }
 
@@ -118,12 +110,7 @@ impl RepairSearch<'_> {
         if current.commit_time > self.bad.commit_time {
             self.found.parts.insert(current.commit_time, current.clone());
         }
-        let files = files_of(current);
-        // The rows that stay when a file is withdrawn state the time of the load that they came with.
-        if self.has_created_time && !files.is_subset(&files_of(self.bad)) && is_remainder(&meta, current) {
-            self.note_dates(id);
-        }
-        (ids, files)
+        (ids, files_of(current))
     }
 
     /// The load with a commit time. Notes if only other versions of the view have one.
@@ -147,12 +134,13 @@ impl RepairSearch<'_> {
         let (withdrawn, kept) = self.follow(id, load);
         let mut repairs = Vec::new();
         if withdrawn.is_empty() {
+            // With a delay, the corrections of a source count from their commit, whatever their created times.
             let is_repair = id != self.id;
             if is_repair
-                && (self.is_dated || load.is_of_source.is_some() || self.may_be_created_later(load))
+                && load.is_of_source.is_some()
                 && self.paths_of(load.record)?.iter().any(Option::is_some)
             {
-                self.note_dates(id);
+                self.found.incomplete.insert(dated_later(id));
             }
             return Ok(repairs);
         }
@@ -250,28 +238,6 @@ impl RepairSearch<'_> {
         Ok(())
     }
 
-    /// Whether a row of a load may have a created time after the bad load. Without an identity, a source stores the time of arrival.
-    fn may_be_created_later(&self, load: &LoadState) -> bool {
-        let node = self.app.node();
-        let place = node.meta().read().clock_corrections().time_of(self.bad.commit_time);
-        let rows = node.rows().read();
-        let Some(history) = rows.history(load.history) else { return false };
-        history.sealed.values().any(|run| {
-            let commits = run.segment.commit_times();
-            commits.is_some_and(|times| (times.min..=times.max).contains(&load.commit_time))
-                && run.segment.created_times.is_some_and(|times| times.max > place)
-        })
-    }
-
-    fn note_dates(&mut self, id: LoadId) {
-        self.found.incomplete.insert(format!(
-            "rows of the replacement load:l{0} may be dated by their arrival, and earlier corrected values then lack them; load its \
-             files with `lineate ingest VIEW FILES --replace load:l{0}`, and add an empty column if they lack that of the created \
-             time",
-            id.0
-        ));
-    }
-
     /// A table without times dates rows by their arrival, and they keep that event time when their load is moved.
     fn note_later_rows(&mut self) {
         let app = self.app;
@@ -304,7 +270,7 @@ impl RepairSearch<'_> {
     }
 
     /// Notes what the replacement lacks, or may.
-    fn note_gaps(&mut self) -> Result<()> {
+    fn note_gaps(&mut self, moved: &[LoadState]) -> Result<()> {
         for (LoadId(number), load) in &self.unmoved {
             if !self.found.has(load.commit_time) {
                 self.found.incomplete.insert(format!(
@@ -315,7 +281,14 @@ impl RepairSearch<'_> {
         }
         let files: Vec<Option<Hash>> =
             self.found.parts.values().flat_map(|part| part.files.iter().copied()).collect();
-        if files.len() >= self.bad.files.len() {
+        // A file may have been withdrawn from this load only to become the replacement of an earlier one.
+        let counting = self.found.parts.values().chain(moved).filter(|load| load.history == self.bad.history);
+        let contents: BTreeSet<Hash> = counting
+            .flat_map(|load| load.files.iter().flatten().map(|file| load.content_of(*file)))
+            .collect();
+        let still_counts =
+            |file: &Option<Hash>| file.is_some_and(|file| contents.contains(&self.bad.content_of(file)));
+        if files.len() >= self.bad.files.len() || self.bad.files.iter().all(still_counts) {
             return Ok(());
         }
         let (number, kept) = (self.id.0, files.iter().flatten().copied().collect::<BTreeSet<Hash>>());
@@ -383,12 +356,13 @@ impl RepairSearch<'_> {
     }
 }
 
-/// Whether a load has only some of the files of the one that it has replaced.
-fn is_remainder(meta: &Meta, load: &LoadState) -> bool {
-    let withdrawal = meta.withdrawals().iter().rfind(|one| one.at == load.commit_time);
-    let Some(WithdrawnRows::Load(id)) = withdrawal.map(|one| &one.rows) else { return false };
-    meta.load(*id)
-        .is_some_and(|old| load.files.len() < old.files.len() && files_of(load).is_subset(&files_of(old)))
+/// Says that a replacement does not count from the commit of the load that it replaces.
+pub(super) fn dated_later(LoadId(number): LoadId) -> String {
+    format!(
+        "rows of the replacement load:l{number} may be dated by their arrival or by a new export, and earlier corrected values then lack \
+         them; give them the created times of the wrong rows, or an empty column for these, and run \
+         `lineate ingest VIEW FILES --replace load:l{number}`"
+    )
 }
 
 fn files_of(load: &LoadState) -> BTreeSet<Hash> {
