@@ -75,17 +75,70 @@ def test_a_replacement_counts_in_the_place_of_its_load() -> None:
 def test_calling_everything_undecided_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     ask = lineate.Store.changed_predictions
 
-    def undecided(store: lineate.Store, node: str) -> lineate.ChangedPredictions:
+    def undecided(store: lineate.Store, node: list[str]) -> lineate.ChangedPredictions:
         found = ask(store, node)
         rows = found.predictions
         rows = rows.drop_columns([name for name in rows.column_names if name.startswith("corrected.")])
         for name in ("status", "reason"):
             rows = rows.drop_columns(name).append_column(name, pa.array(["undecided"] * len(rows)))
+        rows = rows.drop_columns("undecided_features").append_column("undecided_features", rows["features"])
         return replace(found, predictions=rows[:0], undecided=rows)
 
     monkeypatch.setattr(lineate.Store, "changed_predictions", undecided)
 
     assert replay(REPLACED).error.route == "undecided predictions"
+
+
+# Card 1 was wrong in both loads, card 2 in the first, and card 3 in the second. The window by shop has a second key.
+TWO_BAD_LOADS = [
+    Load("pay", [paid(4, 4, time=-2, shop=73), paid(1, 1, time=-4)], None),
+    Load("pay", [paid(1, 61, time=-3), paid(2, 62, time=-3)], None),
+    Load("pay", [paid(1, 63), paid(3, 64, shop=71)], None),
+    Predict("cards"),
+    Refresh("grade", None, False, 0),
+    Predict("both"),
+    Load("pay", [paid(1, 11, time=-3), paid(2, 13, time=-3)], 1),
+    Load("pay", [paid(1, 13), paid(3, 14, shop=71)], 2),
+    RecallChanged(1, 2),
+    RefreshOutdated(),
+    RecallChanged(1),
+    Erase("card", 4),
+    RecallChanged(2),
+]
+# The export is made again after the predictions, and says so.
+EXPORTED_AGAIN = [
+    Load("limits", [paid(1, 61, created=-1), paid(2, 12, created=-1)], None),
+    Predict("cards"),
+    Load("limits", [paid(1, 11, created="later"), paid(2, 12, created=-1)], 0),
+    RecallChanged(0),
+]
+OF_SEVERAL_LOADS = {
+    "several loads",
+    "left to another recall",
+    "partly corrected",
+    "corrected a refresh",
+    "despite an erasure",
+}
+
+
+def test_several_bad_loads_are_corrected_through_second_keys_refreshes_and_an_erasure() -> None:
+    assert OF_SEVERAL_LOADS <= effects(replay(TWO_BAD_LOADS, "undated"), RecallChanged).keys()
+
+
+def test_a_new_created_time_leaves_its_keys_undecided() -> None:
+    assert "undecided after a new created time" in effects(replay(EXPORTED_AGAIN), RecallChanged)
+
+
+def test_a_missed_prediction_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    ask = lineate.Store.changed_predictions
+
+    def without_one(store: lineate.Store, node: list[str]) -> lineate.ChangedPredictions:
+        found = ask(store, node)
+        return replace(found, predictions=found.predictions[1:])
+
+    monkeypatch.setattr(lineate.Store, "changed_predictions", without_one)
+
+    assert "what is not named" in str(replay(REPLACED).error)
 
 
 @pytest.mark.long
@@ -118,7 +171,8 @@ def test_changed_predictions_meet_each_effect(times: str) -> None:
         RecallChanged(0),
     ]
 
-    assert set(RecallChanged.effects) - effects(replay(operations, times), RecallChanged).keys() == set()
+    wanted = set(RecallChanged.effects) - OF_SEVERAL_LOADS - {"undecided after a new created time"}
+    assert wanted - effects(replay(operations, times), RecallChanged).keys() == set()
 
 
 @pytest.mark.long

@@ -6,7 +6,7 @@
 - `experiments`: what other rows would have changed. `claims`: what the server must name, refuse and certify.
 - `serving`: lookups by model, and the log of predictions. `watched_files`: the operations on a source.
 - `origins`: which writes a prediction depends on. `predictions`: the operations that log, explain and recall them.
-- `second_history`: the store without a bad load. `decisions`: `--changed`. `withdrawn_files`: `withdraw --file`.
+- `second_history`: the store without the bad loads. `decisions`: `--changed`. `withdrawn_files`: `withdraw --file`.
 - `parts`: the operations that make a training set in parts. `backfills`: `fill` of events.
 - `migrations`: the fill that copies events to a new history.
 - `mirrors`: the operations on a mirrored folder. `replays`: those that read a source again.

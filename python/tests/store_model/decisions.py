@@ -1,10 +1,12 @@
-"""`recall --predictions --changed` must list exactly the predictions that differ in the second history.
+"""`recall --predictions --changed` must list the predictions that differ in the second history, if they have used a
+named load or would have used its replacement.
 
 A feature may only be undecided for a cause that the model knows. All other features of that prediction must be right.
 """
 
 import re
 from collections.abc import Iterator
+from math import inf
 from random import Random
 
 import lineate
@@ -13,37 +15,42 @@ from lineate._times import to_us
 
 from . import origins
 from .comparisons import expect, expect_rows, rows_of
+from .definitions import INPUTS, WRITTEN
 from .model import Model, Prediction, Write
-from .operations import Load, _draw_rows, operation
+from .operations import Erase, Load, Refresh, RefreshOutdated, _draw_rows, operation
 from .predictions import LEARNED, SCORER, Predict, _check_models, _writes
-from .second_history import SecondHistory
+from .second_history import SecondHistory, chain_of
 from .session import Session
 
-CAUSES = ("a refresh", "a copy", "an erasure", "an altered value")
+CAUSES = ("a refresh", "a copy", "an erasure", "an altered value", "a new created time")
 
 
 @operation(
     0,
     *("changed", "spared a reader", "only by the replacement", "replaced twice", "all clear", "named a model"),
+    *("several loads", "left to another recall", "partly corrected", "corrected a refresh", "despite an erasure"),
     *(f"undecided after {cause}" for cause in CAUSES),
 )
 class RecallChanged:
-    """Asks about the load of an earlier operation. It can be withdrawn or replaced."""
+    """Asks about the load of an earlier operation, or of two. They can be withdrawn or replaced."""
 
     operation: int
+    other: int | None = None
 
     @classmethod
     def draw(cls, session: Session, random: Random) -> "RecallChanged | None":
-        loads = _loads(session.model)
-        return cls(random.choice(loads).operation) if loads else None
+        loads = [load.operation for load in _loads(session.model)]
+        return cls(random.choice(loads), random.choice([None, random.choice(loads)])) if loads else None
 
     def run(self, session: Session) -> Iterator[str]:
         model = session.model
-        if not (bad := next((one for one in _loads(model) if one.operation == self.operation), None)):
+        first_loads = {load.operation: load for load in reversed(_loads(model))}
+        if not (named := [load for number, load in first_loads.items() if number in (self.operation, self.other)]):
             return
-        found = session.store.changed_predictions(bad.record)
-        second = SecondHistory(model, bad, _repairs(session, bad, found))
-        _check_models(model, bad, found)
+        found = session.store.changed_predictions([load.record for load in named])
+        second = SecondHistory(model, named, _repairs(session))
+        for load in named:
+            _check_models(model, load, found)
         listed = _listed(model, found)
         gaps = [why for why in found.incomplete if not LEARNED.fullmatch(why)]
         if not second.may_be_incomplete():
@@ -53,33 +60,57 @@ class RecallChanged:
             expect("changed predictions", "why they are incomplete", unexplained, [])
         for prediction in model.predictions:
             # The server lacks these predictions or their right rows, and has said so.
-            if not (gaps and (prediction.is_erased or second.skips_version(prediction))):
+            if not (gaps and prediction.is_erased) and not second.lacks_rows(prediction, is_told=bool(gaps)):
                 yield from _check(second, prediction, listed.get(prediction.id))
         expect("changed predictions", "whether all is clear", found.all_clear, not (listed or found.incomplete))
         yield from ["all clear"] * found.all_clear
         yield from ["named a model"] * (gaps != found.incomplete)
+        yield from ["several loads"] * (len(named) > 1 and bool(listed))
 
 
 def draw_bad_load(session: Session, random: Random, view: str) -> Iterator[object]:
-    """A load, predictions, and a replacement that keeps some rows. No refresh or erasure between them excuses doubt."""
-    bad, rows = session.operation, _draw_rows(session, random, view)
-    yield Load(view, rows, None)
+    """One or two loads, predictions, and replacements that keep some rows. Mostly, nothing excuses any doubt."""
+    bad_loads = {}
+    for name in [view] + [random.choice([view, *WRITTEN])] * random.randint(0, 1):
+        bad_loads[session.operation] = load = Load(name, _draw_rows(session, random, name), None)
+        yield load
+    if is_derived := random.random() < 0.3:
+        yield Refresh("grade", None, False, 0)
     yield Predict.draw(session, random)
-    yield Load(view, [row for row in rows if random.random() < 0.6] + _draw_rows(session, random, view)[:2], bad)
-    yield RecallChanged(bad)
+    for number, load in bad_loads.items():
+        kept = [row for row in load.rows if random.random() < 0.6]
+        yield Load(load.view, kept + _draw_rows(session, random, load.view)[:2], number)
+    if is_derived:
+        yield RefreshOutdated()
+    if random.random() < 0.15:
+        yield from filter(None, [Erase.draw(session, random)])
+    yield RecallChanged(*random.sample(list(bad_loads), random.randint(1, len(bad_loads))))
 
 
-def _repairs(session: Session, bad: Write, found: lineate.ChangedPredictions) -> tuple[Write, ...]:
-    """The loads that the server has taken for repairs. They may only have later versions of the withdrawn files."""
-    if not (numbers := re.findall(r"load:l(\d+) counts as a replacement", str(found.warnings))):
-        return ()
+def _repairs(session: Session) -> dict[Write, list[Write]]:
+    """The loads that the server takes for repairs of each. They may only have later versions of the withdrawn files."""
+    model = session.model
+    withdrawn = sorted((write for write in model.withdrawn if write.files), key=lambda write: write.commit)
+    warnings = session.store.changed_predictions([write.record for write in withdrawn]).warnings if withdrawn else []
+    if not (numbers := re.findall(r"load:l(\d+) counts as a replacement", str(warnings))):
+        return {}
     loads = session.store.sql(f"SELECT committed FROM system.loads WHERE load IN ({', '.join(numbers)})").to_arrow()
     commits = {to_us(time) for time in loads["committed"].to_pylist()}
-    model, last = session.model, bad.last_remainder()
-    repairs = tuple(write for write in model.writes + model.withdrawn if write.commit in commits)
-    withdrawn = bad.files.keys() - (last.files if last in model.writes else {}).keys()
-    others = {path for write in repairs for path in write.files} - withdrawn
-    expect("changed predictions", "the files of repairs that were not withdrawn", others, set())
+    waiting = sorted((write for write in _writes(model) if write.commit in commits), key=lambda write: write.commit)
+
+    def lost_files(write: Write) -> set[str]:
+        last = chain_of(model, write)[-1]
+        return write.files.keys() - (last.files if last.withdrawn == inf else {}).keys()
+
+    repairs: dict[Write, list[Write]] = {}
+    for bad in withdrawn:
+        lacking, repairs[bad] = lost_files(bad), []
+        for repair in list(waiting):
+            if repair.commit > bad.commit and repair.files.keys() <= lacking:
+                lacking = lacking - repair.files.keys() | lost_files(repair)
+                repairs[bad].append(repair)
+                waiting.remove(repair)
+    expect("changed predictions", "repairs of files that were not withdrawn", [one.files for one in waiting], [])
     return repairs
 
 
@@ -111,32 +142,42 @@ def _cells(table: pa.Table) -> list[dict]:
 
 def _check(second: SecondHistory, prediction: Prediction, row: dict | None) -> Iterator[str]:
     served, corrected = origins.served(prediction), second.features(prediction)
-    differing = {column for column in served if served[column] != corrected[column]}
-    has_used_it = bool(origins.changed_without(second.model, prediction, {second.bad.commit}))
-    named = set(row["features"]) if row else set()
-    expect("changed predictions", f"what is not named for {prediction.id}", differing - named, set())
+    derived = {column for column in served if column.partition("__")[0] in INPUTS}
+    unchecked = derived if second.has_overtaken_rows() else set()
+    differing = {column for column in served if served[column] != corrected[column]} - unchecked
+    has_used_it = bool(origins.changed_without(second.model, prediction, {load.commit for load in second.named}))
     if row is None:
-        yield from ["spared a reader"] * has_used_it
+        missed = differing if differing and second.must_examine(prediction) else set()
+        expect("changed predictions", f"what is not named for {prediction.id}", missed, set())
+        yield from ["left to another recall"] if differing else ["spared a reader"] * has_used_it
         return
 
-    unknown = {}
-    if row["status"] == "undecided":
-        missing = [column for column in named if f"corrected.{column}" not in row]
-        unknown = {column: cause for column in missing if (cause := second.doubt(prediction, column))}
-        expect("undecided predictions", f"whether {prediction.id} has a cause: {row['reason']}", True, bool(unknown))
-    expect("changed predictions naming too much", prediction.id, named - differing - unknown.keys(), set())
+    # Each feature is changed, undecided for a cause, or not named.
+    named, unknown = set(row["features"]), set(row.get("undecided_features", ()))
+    causes = {column: second.doubt(prediction, column) for column in unknown}
+    expect("changed predictions", f"what is not named for {prediction.id}", differing - named, set())
+    groundless = [column for column, cause in causes.items() if not cause]
+    expect("undecided predictions", f"those of {prediction.id} without a cause: {row.get('reason')}", groundless, [])
+    is_undecided = row["status"] == "undecided"
+    expect("undecided predictions", f"whether {prediction.id} lacks a certain change", is_undecided, named == unknown)
+    expect("changed predictions naming too much", prediction.id, named - differing - unknown - unchecked, set())
     expect("changed predictions", f"whether {prediction.id} names a feature", bool(named), True)
+    if not unknown:
+        expect("changed predictions", f"whether {prediction.id} is concerned", second.may_examine(prediction), True)
 
     logged = served | prediction.altered
     wanted = prediction.entity | {"as_of": prediction.as_of, "model": prediction.model}
     wanted |= {"output": 0.5} if prediction.model == SCORER else {}
     wanted |= {f"served.{column}": value for column, value in logged.items()}
-    for column in served.keys() - unknown.keys():
+    wanted |= {f"corrected.{column}": None for column in unknown}
+    for column in served.keys() - unknown - unchecked:
         wanted[f"corrected.{column}"] = (corrected if column in differing else logged)[column]
     expect_rows("corrected values", prediction.id, [{name: row.get(name) for name in wanted}], [wanted])
 
-    yield from {f"undecided after {cause}" for cause in unknown.values()}
-    if not unknown:
-        yield "changed"
+    yield from {f"undecided after {cause}" for cause in causes.values()}
+    if not is_undecided:
+        yield "partly corrected" if unknown else "changed"
         yield from ["only by the replacement"] * (not has_used_it)
-        yield from ["replaced twice"] * (len(second.chain) > 2)
+        yield from ["replaced twice"] * any(len(one.chain) > 2 for one in second.recalled)
+        yield from ["corrected a refresh"] * bool((differing & derived) - unknown)
+        yield from ["despite an erasure"] * prediction.precedes_erasure
