@@ -129,6 +129,17 @@ def test_a_new_created_time_leaves_its_keys_undecided() -> None:
     assert "undecided after a new created time" in effects(replay(EXPORTED_AGAIN), RecallChanged)
 
 
+def test_a_feature_whose_bad_load_came_later_keeps_its_logged_value() -> None:
+    operations = [
+        Load("limits", [paid(1, 61)], None),
+        Predict("cards", alters=True),
+        Load("pay", [paid(1, 62)], None),
+        RecallChanged(0, 2),
+    ]
+
+    assert "changed" in effects(replay(operations), RecallChanged)
+
+
 def test_a_missed_prediction_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     ask = lineate.Store.changed_predictions
 

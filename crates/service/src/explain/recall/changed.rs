@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::{
     array::{ArrayRef, BooleanArray, RecordBatch, UInt32Array},
-    compute::{nullif, take, take_record_batch},
+    compute::{cast, kernels::zip::zip, nullif, take, take_record_batch},
     datatypes::Field,
 };
 use lineate_node::{Error as NodeError, OnDemandInput, impact::Verdict};
@@ -392,7 +392,14 @@ impl Comparer<'_, '_> {
         let positions = indices(&listed);
         for feature in features {
             let unknown: Vec<bool> = listed.iter().map(|row| feature.doubt(*row).is_some()).collect();
-            let values = take(&feature.values, &positions, None).map_err(NodeError::from)?;
+            let mut values = take(&feature.values, &positions, None).map_err(NodeError::from)?;
+            // A feature that has not changed keeps its logged value, even if the rows that are left give another.
+            if let Some(logged) = batch.lookups.values(feature.column) {
+                let is_same: Vec<bool> = listed.iter().map(|row| feature.cells[*row] == Cell::Same).collect();
+                let logged = take(logged, &positions, None).map_err(NodeError::from)?;
+                let corrected = cast(&values, logged.data_type()).map_err(NodeError::from)?;
+                values = zip(&BooleanArray::from(is_same), &logged, &corrected).map_err(NodeError::from)?;
+            }
             let known = nullif(&values, &BooleanArray::from(unknown)).map_err(NodeError::from)?;
             entries.corrected.insert(feature.column, known);
         }
