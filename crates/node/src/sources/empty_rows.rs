@@ -8,7 +8,7 @@ use lineate_types::{Name, ViewDefinition};
 /// So many empty rows in sequence are a doubt.
 const DOUBTFUL: u32 = 1_000;
 
-/// How many of the latest rows have no value in any feature, up to [`DOUBTFUL`], once some canonical rows follow. If no row has had one
+/// How many of the latest rows have no value in any feature, up to `DOUBTFUL`, once some canonical rows follow. If no row has had one
 /// yet, a single row counts as that many. Deletions and the columns of envelopes do not count.
 pub fn after(before: Option<u32>, view: &ViewDefinition, rows: &RecordBatch) -> Option<u32> {
     let schema = ViewSchema::of(view);

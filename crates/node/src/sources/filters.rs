@@ -40,7 +40,7 @@ pub(super) fn doubt(
     ))
 }
 
-/// Whether [`doubt`] is about a field that has never come. That cannot be accepted, and hides the doubts that can.
+/// Whether the doubt of a source is about a field that has never come. That cannot be accepted, and hides the doubts that can.
 pub fn shows_absent_field(seen: &SeenFields, stored: &SeenFields, source: &Source) -> bool {
     !is_missed(seen, Some(stored), fingerprint(KEPT_NULL))
         && absent_fields(Some(seen), source).iter().any(|(_, is_optional)| !is_optional)
