@@ -175,7 +175,7 @@ impl Feature {
 
 /// Reads a column twice for as many of its aspects as fit into the memory of the largest training set.
 fn learn(
-    read: &impl Fn() -> Result<DatasetRows>,
+    read: &impl Fn() -> Result<TrainedColumn>,
     aspects: Vec<(Aspect, Kind)>,
     windows: &Windows,
     length: DurationUs,
