@@ -33,7 +33,9 @@ pub(crate) const DEFAULT_FILTER: &str = "info";
 const INCLUDED_TARGETS: &[(&str, &str)] = &[
     ("lineate_node", "lineate_replica"),
     ("lineate_node", "lineate_online"),
+    ("lineate_node", "lineate_sources::commit"),
     ("lineate_node::online", "lineate_online"),
+    ("lineate_node::sources", "lineate_sources::commit"),
     ("lineate_server", "lineate_service"),
     ("lineate_server", "lineate_compat"),
     ("lineate_server", "lineate_console"),
@@ -267,10 +269,11 @@ mod tests {
     fn a_filter_for_the_node_includes_its_lower_crates() {
         assert_eq!(
             with_lower_crates("info,lineate_node=debug"),
-            "lineate_replica=debug,lineate_online=debug,info,lineate_node=debug"
+            "lineate_replica=debug,lineate_online=debug,lineate_sources::commit=debug,info,lineate_node=debug"
         );
         for (filter, included) in [
             ("lineate_node::online", "lineate_online"),
+            ("lineate_node::sources::spool=debug", "lineate_sources::commit::spool=debug"),
             ("lineate_node::blobs::objects=debug", "lineate_replica::blobs::objects=debug"),
             ("lineate_server::upkeep=off", "lineate_service::upkeep=off"),
         ] {

@@ -206,7 +206,7 @@ impl Sources {
             writer.decode_rejected_keys(decode_keys).await?;
         }
         if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
-            let repaired = writer.retry_with(has_registry).await?;
+            let repaired = writer.retry(has_registry).await?;
             return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });
         }
         check_running(node, project, view)?;

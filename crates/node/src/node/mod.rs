@@ -218,11 +218,13 @@ impl Node {
         self.tasks().work(|_| change(node)).await
     }
 
+    /// Internal.
     #[doc(hidden)]
     pub fn replica(&self) -> &Replica {
         &self.inner.replica
     }
 
+    /// Internal.
     #[doc(hidden)]
     pub fn observations(&self) -> &Observations {
         &self.inner.observations

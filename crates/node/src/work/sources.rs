@@ -41,7 +41,7 @@ impl Observation {
     }
 }
 
-/// What the tasks of all sources have seen.
+/// What the tasks of all sources have seen. Internal.
 #[derive(Default)]
 #[doc(hidden)]
 pub struct Observations {

@@ -51,10 +51,10 @@ impl LastCopies {
     }
 }
 
-/// Guards the attempts to copy rows into one view version.
+/// Guards the attempts to copy rows into one view version. Internal.
 #[doc(hidden)]
 pub struct CopyGuard {
-    pub replica: Replica,
+    pub(super) replica: Replica,
     principal: Principal,
     pauses: Pauses,
     pause: Option<Arc<Pause>>,

@@ -10,7 +10,7 @@ use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, View
 
 use crate::{Error, Result};
 
-/// A view version that gets the rows written to its view.
+/// A view version that gets the rows written to its view. Internal.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct Receiver {
@@ -21,7 +21,7 @@ pub struct Receiver {
     pub second_keys: Vec<Name>,
 }
 
-/// A version that gets rows without having been asked for.
+/// A version that gets rows without having been asked for. Internal.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct EarlierVersion {
@@ -32,7 +32,7 @@ pub struct EarlierVersion {
 }
 
 /// The view versions that get the rows written to a view: the one that was asked for, then earlier ones in use. One that never
-/// had a row is not in use: definitions are often changed until the first rows come.
+/// had a row is not in use: definitions are often changed until the first rows come. Internal.
 ///
 /// # Errors
 /// There is no such view; the message suggests the nearest name.

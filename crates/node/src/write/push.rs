@@ -103,7 +103,7 @@ pub struct Pusher {
     breaches: Arc<Mutex<Breaches>>,
 }
 
-/// A view version that gets the rows.
+/// A view version that gets the rows. Internal.
 #[derive(Clone)]
 #[doc(hidden)]
 pub struct Target {
@@ -289,7 +289,7 @@ impl Pusher {
     }
 
     /// Encodes the step of a source, with the canonical rows for each version, and those for the view with its rejected messages. Returns
-    /// `None` if that is too large for a command.
+    /// `None` if that is too large for a command. Internal.
     ///
     /// # Errors
     /// This node does not lead, or the rules were changed.

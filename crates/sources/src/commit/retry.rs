@@ -117,7 +117,7 @@ impl SourceWriter<'_> {
     ///
     /// # Errors
     /// Those of [`Self::write`]. Some may be repaired then.
-    pub(crate) async fn retry_with(&mut self, has_registry: bool) -> Result<u64> {
+    pub(crate) async fn retry(&mut self, has_registry: bool) -> Result<u64> {
         if !matches!(self.stored.source.origin, Origin::Topic { .. }) {
             // A column that a row of a table lacks was not read, so it is unknown, and not null.
             let mut targets = self.current_targets()?;

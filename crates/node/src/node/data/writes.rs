@@ -207,7 +207,7 @@ impl<'a> WritesHandle<'a> {
         self.node.tasks().work(filling).await
     }
 
-    /// Guards copies of the rows of a view into itself.
+    /// Guards copies of the rows of a view into itself. Internal.
     #[doc(hidden)]
     pub fn copy_guard(self, principal: &Principal, view: &lineate_types::ViewDefinition) -> CopyGuard {
         CopyGuard::new(&self.node.inner.replica, &self.node.inner.pauses, principal, view, view)
@@ -365,6 +365,7 @@ impl<'a> WritesHandle<'a> {
         )
     }
 
+    /// Internal.
     #[doc(hidden)]
     pub fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
         let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();

@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// The files of a request, and the versions that get their rows.
+/// The files of a request, and the versions that get their rows. Internal.
 #[doc(hidden)]
 pub struct UploadedTable {
     /// The version that was asked for.

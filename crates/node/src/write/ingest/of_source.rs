@@ -38,7 +38,7 @@ pub struct SourceFile {
 }
 
 impl SourceFile {
-    /// Sends its canonical rows for a view, until they are no longer received.
+    /// Sends its canonical rows for a view, until they are no longer received. Internal.
     ///
     /// # Errors
     /// It does not fit.
@@ -102,7 +102,7 @@ impl ComparedFile {
     }
 }
 
-/// What a source loads.
+/// What a source loads. Internal.
 #[doc(hidden)]
 pub struct SourceLoad {
     /// The versions that get the rows.
@@ -116,6 +116,7 @@ pub struct SourceLoad {
     pub requester: Requester,
 }
 
+/// Internal.
 #[doc(hidden)]
 pub enum SourceRows {
     /// Files that all versions read.

@@ -14,6 +14,7 @@ use crate::{
     write::{CopyGuard, Receiver, RecentNotices, WithdrawRequest},
 };
 
+/// Internal.
 #[doc(hidden)]
 pub struct ReplayLoad {
     /// The newest version of its history, with the names that its columns have in the file.

@@ -70,7 +70,7 @@ impl SourceFile {
         comparing.await?
     }
 
-    /// A feature whose column it lacks, although one of its rows would take the place of a stored row with a value there.
+    /// A feature whose column it lacks, although one of its rows would take the place of a stored row with a value there. Internal.
     ///
     /// # Errors
     /// Those of [`Self::overlapping_loads`].
