@@ -128,7 +128,7 @@ pub(crate) fn test_program(
     let beside = ["--dist", "loadfile", "--no-loadscope-reorder", "--numprocesses", &workers.to_string()];
     pytest.args(["-m", "pytest", "-rs", "--durations=20"]);
     // Each worker imports all files that are selected, which takes longer than most tests. One file needs no workers.
-    match arguments.iter().filter(|argument| names_a_test_file(argument)).count() {
+    match count_selected_files(arguments) {
         0 => pytest.arg("python").args(beside),
         1 => &mut pytest,
         _ => pytest.args(beside),
@@ -136,10 +136,17 @@ pub(crate) fn test_program(
     process::show(pytest.args(arguments))
 }
 
-/// Whether an argument of pytest selects a file by its path from the root, or a test in that file.
-fn names_a_test_file(argument: &str) -> bool {
-    let path = argument.split("::").next().unwrap_or(argument);
-    path.trim_start_matches("./").starts_with("python/") && path.ends_with(".py")
+/// How many arguments of pytest select a file by its path from the root, or a test in that file.
+fn count_selected_files(arguments: &[String]) -> usize {
+    let names_a_file = |argument: &str| {
+        let path = argument.split("::").next().unwrap_or(argument);
+        path.trim_start_matches("./").starts_with("python/") && path.ends_with(".py")
+    };
+    let predecessors = std::iter::once("").chain(arguments.iter().map(String::as_str));
+    let is_selected = |(before, argument): &(&str, &String)| {
+        names_a_file(argument) && !matches!(*before, "--ignore" | "--ignore-glob" | "--deselect")
+    };
+    predecessors.zip(arguments).filter(is_selected).count()
 }
 
 /// Builds the program, generates the reference of the manual, and writes the real output into its examples.
@@ -196,13 +203,15 @@ mod tests {
 
     #[test]
     fn only_the_path_of_a_file_narrows_what_is_imported() {
-        let arguments = [
-            "python/tests/test_a.py",
-            "./python/tests/test_a.py::test_b",
-            "test_a.py",
-            "--ignore=python/a.py",
-        ];
-        assert_eq!(arguments.map(names_a_test_file), [true, true, false, false]);
+        for (line, expected) in [
+            ("python/tests/test_a.py -k b", 1),
+            ("-x ./python/tests/test_a.py::test_b python/tests/test_c.py", 2),
+            ("-k test_a.py", 0),
+            ("--ignore=python/a.py --deselect python/tests/test_a.py::test_b", 0),
+        ] {
+            let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(count_selected_files(&arguments), expected, "{line}");
+        }
     }
 
     #[test]
