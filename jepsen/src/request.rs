@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::{Error, Result};
 
-/// How long a request may take, including retries: less than the checks that it is a part of.
+/// How long a request may take, including retries.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(240);
 
 /// Waits for the answer to a request. `doing` says what was asked for.

@@ -183,6 +183,7 @@ impl Trial {
         verdict::check(&operations.lock(), &stored).map_err(Error::Violation)?;
         say(&format!("one order explains all answers; finding that took {:.1?}", since.elapsed()));
 
+        let since = Instant::now();
         for node in self.cluster.numbers() {
             let asked = ask("connecting", Client::connect(self.cluster.address(node))).await?;
             for dataset in datasets.iter().rev().take(VERIFIED) {
@@ -193,6 +194,7 @@ impl Trial {
                 }
             }
         }
+        say(&format!("all nodes verify the last training sets; that took {:.1?}", since.elapsed()));
         self.compare_states(&client).await
     }
 
