@@ -214,6 +214,18 @@ def test_the_replacements_in_a_period_count(store):
     assert (found.corrected.select(["id", "rest"]).to_pylist(), found.warnings) == ([{"id": 1, "rest": 12}], [])
 
 
+def test_the_repair_of_a_bad_repair_counts_in_a_period_that_begins_after_the_first_load(store):
+    first = load(store, 2, {1: 900, 2: 21})
+    since = datetime.now(UTC)
+    bad_repair = load(store, 2, {1: 10, 2: 21}, replace=first)
+    score(store, "a")
+    load(store, 2, {1: 11, 2: 21}, replace=bad_repair)
+
+    found = store.changed_predictions("view:people", since=since)
+    assert found.corrected.select(["id", "people__income"]).to_pylist() == [{"id": 1, "people__income": 11}]
+    assert corrected(store, bad_repair) == corrected(store, first) == [("a1", 11)]
+
+
 def test_a_backtest_is_decided_however_many_commits_it_has(store):
     log = store.log_predictions("risk@v1")
     for hours in range(140):

@@ -154,7 +154,11 @@ impl Amendments {
             let mut repairs =
                 Repairs::of(recall.app, *id, load, &recall.replays, &self.replacements, recall.now)?;
             amended.extend(repairs.withdrawn.values().map(|load| load.record));
-            if *cause != Cause::InPeriod {
+
+            // A load of a period stays only if it replaces one that the request names, which can itself be a replacement.
+            let is_named =
+                |old: &LoadState| start.causes.get(&old.record).is_some_and(|why| *why != Cause::Withdrawn);
+            if *cause == Cause::Withdrawn && !repairs.withdrawn.values().any(is_named) {
                 repairs.parts.retain(|_, part| start.causes.get(&part.record) != Some(&Cause::InPeriod));
             }
             let meta = shared_meta.read();
