@@ -30,11 +30,15 @@ async fn an_ingest_whose_caller_is_gone_is_wholly_there_or_not_at_all() {
     let mut all = 0;
     for taken in 0..4 {
         let upload = served.upload(&lines(ROWS)).await;
-        let mut events = served.ingest(upload).await.expect("begins");
+        let mut events = served.ingest(upload.clone()).await.expect("begins");
         for _ in 0..taken {
             events.next().await;
         }
         drop(events);
+        // A caller can leave before its load has taken the upload, which then waits for its expiry. Only one of two loads can take it.
+        if taken == 0 {
+            served.ingest(upload).await.expect("begins").count().await;
+        }
         // The upload is removed when its work is over, whichever way that went.
         served.until("the upload is gone", |served| served.waiting_files().is_empty()).await;
         let now = served.rows().await;
