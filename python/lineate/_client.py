@@ -43,6 +43,10 @@ class Client:
         self.sessions = Sessions(self.connection)
         self.project = project
 
+    def __deepcopy__(self, memo: dict[int, Any]) -> Client:
+        """A copy of some rows shares their connection, which cannot be copied."""
+        return self
+
     def file_options(self, files: FileOptions | None, *, needs_release: bool = False) -> Any:
         """The options for a request, after checking that all nodes know them. Older ones would ignore them, as they
         would several files of labels and `allow_absent`, for which `needs_release` is set."""

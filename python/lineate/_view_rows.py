@@ -28,10 +28,6 @@ class ViewRows(Rows):
     ) -> Iterator[pa.RecordBatch]:
         """As `batches`, for a caller that records the inputs itself."""
 
-    def __deepcopy__(self, memo: dict[int, Any]) -> ViewRows:
-        """The rows never change, and the connection to their store cannot be copied."""
-        return self
-
     def _record_read(self) -> None:
         _active_runs.record_rows(self._client, self._inputs())
 
