@@ -445,7 +445,8 @@ class Store:
 
         Batches of up to 10,000 rows are atomic. Rows have every column of the view; events can leave out their created
         time, and with `allow_absent`, features that they lack are null. A row with `__deleted` removes the event that
-        has its other values. `files` says how times are read that are text.
+        has its other values. Leave out the created time of such a row, or earlier labels lose the event, too.
+        `files` says how times are read that are text.
         """
         _check_columns(columns)
         self._edits.warn_if_edited(view)
