@@ -77,8 +77,7 @@ pub struct ViewRows {
     after: TimestampUs,
     /// Versions that were not visible at this time are not wanted.
     visible_at: Option<TimestampUs>,
-    /// Whether only the version that counts is wanted of each event.
-    has_events_once: bool,
+    share: Share,
     visibility: Visibility,
     runs: HistoryRuns,
     /// The first runs are these segments.
@@ -87,6 +86,16 @@ pub struct ViewRows {
     in_memory: Vec<Arc<SortedRun>>,
     /// The rows of all runs, wanted or not.
     rows: u64,
+}
+
+/// Which of the rows of [`WantedVersions::All`] are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Share {
+    Everything,
+    /// Only the version that counts of each event.
+    EventsOnce,
+    /// Only one row of each key, which is no tombstone.
+    KeysOnce,
 }
 
 /// What is known about some columns of [`ViewRows`] without reading segments. It covers all rows of their runs, wanted or not.
@@ -182,7 +191,7 @@ impl ViewRows {
             event_times,
             after,
             visible_at: None,
-            has_events_once: false,
+            share: Share::Everything,
             visibility,
             runs: Vec::new(),
             segments: Vec::new(),
@@ -245,7 +254,14 @@ impl ViewRows {
     #[doc(hidden)]
     #[must_use]
     pub fn events_at(self, at: TimestampUs) -> Self {
-        Self { visible_at: Some(at), has_events_once: true, ..self }
+        Self { visible_at: Some(at), share: Share::EventsOnce, ..self }
+    }
+
+    /// Of [`WantedVersions::All`], keeps only one row of each key, which is no tombstone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keys_once(self) -> Self {
+        Self { share: Share::KeysOnce, ..self }
     }
 
     /// Leaves out these rows, instead of those that were withdrawn up to the commit time of the last wanted ones.
@@ -453,7 +469,7 @@ impl ViewRows {
         let is_committed = |times: TimeRange| self.after < times.min && times.max <= self.visibility.snapshot;
         self.rows >= UNMERGED_ROWS
             && self.versions == WantedVersions::All
-            && !self.has_events_once
+            && self.share == Share::Everything
             && self.keys.is_none()
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
@@ -535,7 +551,10 @@ impl ViewRows {
                     |rank: &Rank| *after < rank.commit_time && visibility.includes(rank.commit_time);
                 let is_visible = |rank: &Rank| self.visible_at.is_none_or(|at| visibility.admits(rank, at));
                 let is_wanted = |rank: &Rank| is_committed(rank) && is_in_time(rank) && is_visible(rank);
-                if self.has_events_once {
+                if self.share == Share::KeysOnce {
+                    return scan.one_of_each_key(is_wanted, take);
+                }
+                if self.share == Share::EventsOnce {
                     // All versions of an event have the same event time, so a range of times has all of them or none.
                     // Without an identity, the key and the event time identify a row.
                     let ids =

@@ -78,6 +78,29 @@ impl Scan<'_> {
         })
     }
 
+    /// Reads for each key one of its wanted rows that is no tombstone, if it has one. Internal.
+    ///
+    /// # Errors
+    /// A run cannot be read, or `take` fails.
+    #[doc(hidden)]
+    pub fn one_of_each_key<E: From<Error>>(
+        &self,
+        is_wanted: impl Fn(&Rank) -> bool,
+        take: impl FnMut(&RecordBatch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let choose = |rows: &RowsOfKey, keys: &[Arc<RunKeys>]| {
+            rows.parts.iter().find_map(|part| {
+                let run = keys.get(part.run)?;
+                let entry = part
+                    .entries
+                    .clone()
+                    .find(|entry| !run.is_deleted(*entry) && is_wanted(&run.rank(*entry)))?;
+                Some((part.run, run.row_number(part.key, entry)))
+            })
+        };
+        self.chosen_rows(choose, take)
+    }
+
     /// Reads for each key the row that answers a lookup at a time, if there is one and it is wanted.
     ///
     /// # Errors
@@ -103,6 +126,20 @@ impl Scan<'_> {
         at: TimestampUs,
         visibility: &Visibility,
         is_wanted: impl Fn(&Rank) -> bool,
+        take: impl FnMut(&RecordBatch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let choose = |rows: &RowsOfKey, keys: &[Arc<RunKeys>]| {
+            let latest = rows.latest(order, keys, at, visibility)?;
+            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
+            (outcome == Outcome::Live && is_wanted(&latest.rank)).then_some((latest.run, latest.row))
+        };
+        self.chosen_rows(choose, take)
+    }
+
+    /// Reads at most one row of each key. `choose` returns the number of its run, and its number in there.
+    fn chosen_rows<E: From<Error>>(
+        &self,
+        choose: impl Fn(&RowsOfKey, &[Arc<RunKeys>]) -> Option<(usize, u32)>,
         mut take: impl FnMut(&RecordBatch) -> Result<(), E>,
     ) -> Result<(), E> {
         let keys = self.read_keys()?;
@@ -114,12 +151,8 @@ impl Scan<'_> {
             if !self.keys.contains(key) {
                 continue;
             }
-            let Some(latest) = rows.latest(order, &keys, at, visibility) else { continue };
-            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
-            if outcome != Outcome::Live || !is_wanted(&latest.rank) {
-                continue;
-            }
-            batch.push(latest.run, latest.row);
+            let Some((run, row)) = choose(&rows, &keys) else { continue };
+            batch.push(run, row);
             if batch.len() >= most_rows {
                 most_rows = batch.hand_over(&mut |_, batch| take(batch))?;
             }

@@ -6,12 +6,12 @@
 use std::{collections::BTreeSet, iter, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{AsArray, BooleanArray, RecordBatch},
-    compute::{filter_record_batch, not},
+    array::{BooleanArray, RecordBatch},
+    compute::filter_record_batch,
     datatypes::{Schema, SchemaRef},
 };
 use lineate_node::{Error as NodeError, Node, ServicePlan, ViewPlan, ViewRows, WantedRows, WantedVersions};
-use lineate_segment::schema::{ViewSchema, arrow_field};
+use lineate_segment::schema::arrow_field;
 use lineate_types::{BucketRange, EntityKey, Name, ViewDefinition, limits};
 
 use super::BatchTime;
@@ -27,7 +27,7 @@ pub struct AllEntities {
     schema: SchemaRef,
     /// One of the views, which encodes the keys of all of them.
     encoder: ViewPlan,
-    /// The rows of each view, and the positions of the keys of the service and of `__deleted` among its columns.
+    /// One row of each key of each view, and the positions of the keys of the service among its columns.
     views: Vec<(ViewRows, Vec<usize>)>,
 }
 
@@ -61,12 +61,10 @@ impl AllEntities {
                 None => WantedVersions::LatestAt(time.at),
             };
             let read = with_rows(node, &view.view)?;
-            let columns: Vec<usize> =
-                columns.iter().copied().chain([ViewSchema::of(&read).deleted()]).collect();
             let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
             let rows =
                 node.reads().open_rows(Arc::new(read), time.read_point, wanted, Arc::default()).await?;
-            views.push((rows.seen_at(time.at, time.mode), columns));
+            views.push((rows.seen_at(time.at, time.mode).keys_once(), columns.clone()));
         }
         let fields =
             keys.iter().map(|(name, key_type)| arrow_field(name.as_str(), &key_type.data_type(), true));
@@ -100,19 +98,19 @@ impl AllEntities {
 
     /// Ranges of buckets that share no entity. If views have the keys in different orders, an entity has another bucket in each.
     fn ranges(&self) -> Vec<Range<u16>> {
-        let keys = self.schema.fields().len();
-        let orders: BTreeSet<_> = self.views.iter().map(|(_, columns)| columns.get(..keys)).collect();
+        let orders: BTreeSet<_> = self.views.iter().map(|(_, columns)| columns).collect();
         match orders.len() {
             1 => BucketRange::all().map(BucketRange::buckets).collect(),
             _ => iter::once(0..limits::BUCKETS).collect(),
         }
     }
 
-    /// Leaves out deletions and the keys that were seen before, and gives the columns their names in the service.
+    /// Leaves out the keys that another view had, and gives the columns their names in the service.
     fn unseen(&self, rows: &RecordBatch, seen: &mut SeenKeys) -> Result<RecordBatch> {
-        let (deleted, keys) = rows.columns().split_last().expect("invariant: `__deleted` is read");
-        let keys = RecordBatch::try_new(self.schema.clone(), keys.to_vec())?;
-        let keys = filter_record_batch(&keys, &not(deleted.as_boolean())?)?;
+        let keys = RecordBatch::try_new(self.schema.clone(), rows.columns().to_vec())?;
+        if self.views.len() == 1 {
+            return Ok(keys);
+        }
         let is_new =
             self.encoder.keys(&keys)?.into_iter().map(|key| key.map_or(Ok(false), |key| seen.add(key)));
         let is_new = is_new.collect::<Result<Vec<bool>>>()?;

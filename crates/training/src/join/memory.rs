@@ -17,6 +17,7 @@ use lineate_segment::{
 };
 use lineate_types::{BucketRange, ErrorKind, Pooling, TimestampUs, limits};
 
+use super::schedule::COLUMNS_AHEAD;
 use crate::{Error, Result, worker::Worker};
 
 /// The memory budget in bytes for the views that are joined first. Windows are sized to use about half of it.
@@ -45,19 +46,38 @@ pub(super) fn is_early(service: &ServicePlan, view: &ViewPlan) -> bool {
 /// # Errors
 /// A segment is missing or damaged.
 pub(crate) fn label_bytes(worker: &Worker) -> Result<u64> {
+    label_bytes_if(worker, |_| false)
+}
+
+/// The same if other nodes match some views, and so return their rows as a whole.
+fn label_bytes_if(worker: &Worker, is_elsewhere: impl Fn(&ViewPlan) -> bool) -> Result<u64> {
     let of_views =
         worker.plan.views.iter().map(|plan| row_bytes(worker, plan)).collect::<Result<Vec<_>>>()?;
+    let in_progress = worker.plan.views.iter().zip(&of_views).map(|(plan, bytes)| {
+        let is_gathered = plan.events.is_none() && !is_early(&worker.plan, plan) && !is_elsewhere(plan);
+        (plan, if is_gathered { widest_columns_bytes(plan).min(*bytes) } else { *bytes })
+    });
+    let in_progress: Vec<(&ViewPlan, u64)> = in_progress.collect();
     // Two views are worked on at a time.
-    let stored = worker.plan.views.iter().zip(&of_views).filter(|(plan, _)| plan.events.is_none());
+    let stored = in_progress.iter().filter(|(plan, _)| plan.events.is_none());
     let widest = stored.map(|(_, bytes)| *bytes).max().unwrap_or(0);
     // Each window sweeps over all events again, so aggregates get no more room than they need.
-    let mut sorted = of_views.clone();
+    let mut sorted: Vec<u64> = in_progress.iter().map(|(_, bytes)| *bytes).collect();
     sorted.sort_unstable();
     let worked_on = widest.saturating_mul(2).max(sorted.iter().rev().take(2).sum());
     let waiting = waiting_bytes(&worker.plan, &of_views).saturating_add(worked_on);
     // Inputs of on-demand features are kept until these are computed.
     let kept = worker.plan.on_demand.as_ref().map_or(0, |on_demand| least_row_bytes(&on_demand.stored));
     Ok(waiting.saturating_add(kept).saturating_add(map_key_bytes(&worker.plan)))
+}
+
+/// Bytes of as many columns of a view as can be ahead of the writer. Features of a fixed size are gathered and written one by one.
+fn widest_columns_bytes(plan: &ViewPlan) -> u64 {
+    let columns =
+        plan.features.fields().iter().map(|field| least_row_bytes(&Schema::new(vec![field.clone()])));
+    let mut columns: Vec<u64> = columns.collect();
+    columns.sort_unstable();
+    columns.iter().rev().take(COLUMNS_AHEAD).sum()
 }
 
 /// Bytes of the keys that one label gets from maps. Views with the same keys share them.
@@ -73,11 +93,15 @@ fn map_key_bytes(plan: &ServicePlan) -> u64 {
 /// depends on them.
 pub(super) fn most_labels(worker: &Worker) -> u64 {
     let bytes = MemoryLimit::get().scale(limits::TRAINING_WINDOW_BYTES);
-    if bytes == limits::TRAINING_WINDOW_BYTES {
+    let is_elsewhere = |plan: &ViewPlan| {
+        !worker.snapshot.ranges_elsewhere(plan.view.read_history(), |_| Some(TimestampUs::MAX)).is_empty()
+    };
+    if bytes == limits::TRAINING_WINDOW_BYTES && !worker.plan.views.iter().any(is_elsewhere) {
         return u64::MAX;
     }
     // The join reports a damaged segment, if it needs it.
-    label_bytes(worker).map_or(u64::MAX, |each_bytes| (bytes as u64 / each_bytes.max(1)).max(1))
+    label_bytes_if(worker, is_elsewhere)
+        .map_or(u64::MAX, |each_bytes| (bytes as u64 / each_bytes.max(1)).max(1))
 }
 
 /// The most bytes of labels and features that are kept while a window is joined in slices. A slice aims at twice as many.

@@ -4,10 +4,15 @@
 //! - a task begins after those that it needs: features are gathered when all matches of their view are placed, and a column is
 //!   written when all columns before it are;
 //! - matches of at most [`VIEWS_AT_ONCE`] views are in memory;
+//! - at most [`COLUMNS_AHEAD`] columns wait for a writer that could go on;
 //! - until all tasks are done, at least one is in progress or can begin.
+
+use lineate_types::limits;
 
 /// The number of views that are worked on at the same time.
 const VIEWS_AT_ONCE: usize = 2;
+/// How many columns can be gathered ahead of the writer: one for each thread.
+pub(super) const COLUMNS_AHEAD: usize = limits::TRAINING_THREADS;
 
 /// What a thread does next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +65,7 @@ struct Progress {
 /// The columns to write.
 #[derive(Debug, Default)]
 struct Columns {
+    is_begun: Vec<bool>,
     is_encoded: Vec<bool>,
     written: usize,
     is_writing: bool,
@@ -93,6 +99,7 @@ impl Schedule {
         let mut waits = self.views.iter().flat_map(|view| &view.columns).copied().collect::<Vec<_>>();
         waits.sort_unstable();
         self.columns.is_encoded = (0..columns).map(|column| waits.binary_search(&column).is_err()).collect();
+        self.columns.is_begun = self.columns.is_encoded.clone();
         self
     }
 
@@ -108,8 +115,12 @@ impl Schedule {
             return Next::Task(Task::Write { column });
         }
         let mut views = self.views.iter_mut().enumerate().filter(|(_, view)| !view.gather.is_done());
-        match views.by_ref().take(VIEWS_AT_ONCE).find_map(|(number, view)| view.next(number)) {
-            Some(task) => Next::Task(task),
+        let too_far = self.columns.too_far();
+        match views.by_ref().take(VIEWS_AT_ONCE).find_map(|(number, view)| view.next(number, too_far)) {
+            Some(task) => {
+                self.columns.note_begun(task);
+                Next::Task(task)
+            }
             None if self.is_done() => Next::End,
             None => Next::Wait,
         }
@@ -139,15 +150,16 @@ impl Schedule {
 }
 
 impl View {
-    fn next(&mut self, view: usize) -> Option<Task> {
+    /// Columns from `too_far` on do not begin yet.
+    fn next(&mut self, view: usize, too_far: usize) -> Option<Task> {
         if !self.shares.is_done() {
             return self.shares.begin().map(|share| Task::Match { view, share });
         }
         if !self.place.is_done() {
             return self.place.begin().map(|_| Task::Place { view });
         }
-        let column = self.gather.begin()?;
-        self.columns.get(column).map(|column| Task::Column { view, column: *column })
+        let column = *self.columns.get(self.gather.begun).filter(|column| **column < too_far)?;
+        self.gather.begin().map(|_| Task::Column { view, column })
     }
 }
 
@@ -174,6 +186,22 @@ impl Columns {
         let is_next = !self.is_writing && self.is_encoded.get(self.written).is_some_and(|encoded| *encoded);
         self.is_writing |= is_next;
         is_next.then_some(self.written)
+    }
+
+    /// The first column that is too far ahead of the writer. There is none if the writer waits for a column that has not begun.
+    fn too_far(&self) -> usize {
+        match self.is_begun.get(self.written) {
+            Some(true) => self.written + COLUMNS_AHEAD,
+            _ => usize::MAX,
+        }
+    }
+
+    fn note_begun(&mut self, task: Task) {
+        if let Task::Column { column, .. } = task
+            && let Some(is_begun) = self.is_begun.get_mut(column)
+        {
+            *is_begun = true;
+        }
     }
 
     fn note_encoded(&mut self, column: usize) {
@@ -252,6 +280,26 @@ mod tests {
             assert!(written.eq(0..20));
             tasks.sort_by_key(|task| format!("{task:?}"));
             assert_eq!(tasks, expected);
+        }
+    }
+
+    #[test]
+    fn few_columns_are_ahead_of_a_slow_writer() {
+        let mut schedule = Schedule::new([(0, (0..100).collect())]).and_write(100);
+        let mut gathered = 0;
+        while let Next::Task(task) = schedule.next() {
+            if matches!(task, Task::Column { .. }) {
+                gathered += 1;
+                schedule.finish(task);
+            }
+        }
+        assert_eq!(gathered, COLUMNS_AHEAD);
+
+        // A column that the writer needs first can belong to a later view.
+        let late_first =
+            || Schedule::new([(1, (1..50).collect()), (1, (50..100).collect()), (1, vec![0])]).and_write(100);
+        for threads in 1..6 {
+            assert_eq!(run(late_first(), threads, threads).len(), late_first().tasks());
         }
     }
 
