@@ -101,7 +101,8 @@ def bank(tmp_path_factory):
 
     import lineate
 
-    with serving(tmp_path_factory.mktemp("bank"), LINEATE_RESP="127.0.0.1:0") as server:
+    # With tiny parts, lookups take the way of large keys.
+    with serving(tmp_path_factory.mktemp("bank"), LINEATE_RESP="127.0.0.1:0", LINEATE_TEST_TINY_PARTS="1") as server:
         with lineate.connect(server.address) as store:
             yield Bank(server, store)
 

@@ -181,6 +181,11 @@ def test_lookups_with_a_tiny_cache_and_after_a_restart(cinema):
     assert cinema.metric("lineate_cache_misses_total") > misses
     for service in KEYS:
         check_past_lookups(cinema, service, "known")
+    for cache_bytes in ("32KiB", "256MiB"):
+        cinema.start(LINEATE_CACHE_BYTES=cache_bytes, LINEATE_TEST_TINY_PARTS="1")
+        check_lookups(cinema)
+        cinema.write("ratings", cinema.ratings(25), is_pushed=True)
+        check_lookups(cinema)
     cinema.start()
     check_lookups(cinema)
 

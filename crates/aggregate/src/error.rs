@@ -26,6 +26,9 @@ pub enum Error {
     /// The maps of one sweep take too much memory. Clients repeat a lookup in pieces if it is "too large".
     #[error("the maps of aggregates with `by` are too large; ask for fewer rows at a time")]
     MapsTooLarge,
+    /// A tree was read before its outdated parts were replaced.
+    #[error("internal: the parts of a key must be read again")]
+    OutdatedParts,
 }
 
 /// The result type of this crate.
@@ -34,7 +37,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Mismatch(_) | Self::Arrow(_) => ErrorKind::Internal,
+            Self::Mismatch(_) | Self::Arrow(_) | Self::OutdatedParts => ErrorKind::Internal,
             Self::ListsTooLarge | Self::TooManyGroups(_) => ErrorKind::Invalid,
             Self::MapsTooLarge => ErrorKind::ResourceExhausted,
         }

@@ -51,6 +51,12 @@ impl Window {
         self.bounds.end(TimestampUs(label)).0
     }
 
+    /// Its start and its end for a lookup, which sees no event of its own time.
+    #[inline]
+    pub(crate) fn both_bounds(self, at: i64) -> [i64; 2] {
+        [self.start(at), self.end(at).min(at)]
+    }
+
     /// The times in it for some ascending labels, and between them.
     pub(crate) fn times(self, labels: &[i64]) -> Range<i64> {
         labels.first().zip(labels.last()).map_or(0..0, |(first, last)| self.start(*first)..self.end(*last))

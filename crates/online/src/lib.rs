@@ -40,4 +40,5 @@ pub use moment::Moment;
 #[doc(hidden)]
 pub use plan::LookedUp;
 pub use plan::LookupPlan;
-pub use table::{bytes_per_event, bytes_per_key};
+#[doc(hidden)]
+pub use table::WindowMemory;

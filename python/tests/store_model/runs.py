@@ -65,6 +65,8 @@ DELAYED_VIEWS = ((), ("pay",), (), ("limits",), (), WRITTEN, ())
 """The remainder of a seed chooses the views whose created time, if they have one, is a delay."""
 GOVERNED_EVERY = 5
 """The seeds that are multiples of this govern the project, so that all reads are recorded."""
+USUAL_PARTS_EVERY = 3
+"""All seeds but the multiples of this have tiny parts."""
 ADDITIONS = ("groups", "consumer", "timeless", "local days")
 """Half of the seeds from `SOURCES_FROM` on have each, unless an earlier release runs them."""
 
@@ -103,6 +105,7 @@ def explore(seed: int, steps: int, additions: Collection[str] = ()) -> Run:
     table = random.choice(["pay__events", "pay__events", "pay__history", "pay"])
     setup = Setup(limits, pay, table, cache_bytes=random.choice(["256MiB", "256MiB", "4KiB"]))
     setup.is_governed = seed % GOVERNED_EVERY == 0
+    setup.has_tiny_parts = seed % USUAL_PARTS_EVERY != 0
     for view in DELAYED_VIEWS[seed % len(DELAYED_VIEWS)]:
         getattr(setup, view)["has_delay"] = getattr(setup, view)["has_created"]
     if os.environ.get(EARLIER_PROGRAM):

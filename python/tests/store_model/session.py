@@ -44,6 +44,8 @@ class Setup:
     """Whether a second project reads shared features."""
     has_timeless: bool = False
     """Whether the operations on a table without times are drawn."""
+    has_tiny_parts: bool = False
+    """Whether keys with three events count as large, so that lookups answer their windows from parts of two events."""
 
 
 class Session:
@@ -79,6 +81,8 @@ class Session:
         if self.is_earlier_release:
             self._running.enter_context(mock.patch.dict(os.environ, LINEATE_BIN=os.environ[EARLIER_PROGRAM]))
         variables["LINEATE_CACHE_BYTES"] = self.setup.cache_bytes
+        if self.setup.has_tiny_parts:
+            variables["LINEATE_TEST_TINY_PARTS"] = "1"
         if self.setup.source:
             (self.directory / "server.yaml").write_text(json.dumps({"connections": [self._prepare_connection()]}))
             variables["LINEATE_CONFIG"] = "server.yaml"

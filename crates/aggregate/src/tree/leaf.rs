@@ -3,9 +3,12 @@
 use lineate_segment::Rank;
 
 use super::{
+    EventBatch, EventRow,
     memory::{make_room, vector_bytes},
-    row::{Layout, Overflow, Row, RowMut, Span},
+    row::{FOREVER, Layout, Overflow, Row, RowMut, Span},
+    shape::Shape,
 };
+use crate::event_rank;
 
 /// The maximum number of rows in a leaf of a tree.
 pub(super) const LEAF_ROWS: usize = 64;
@@ -33,6 +36,21 @@ impl<'a> Version<'a> {
     pub(super) fn of(row: Row<'a>) -> Self {
         Self { row, rank: row.rank(), span: row.span(), deleted: false }
     }
+
+    /// A row of a leaf, as it was before later versions ended its span.
+    pub(super) fn unreplaced(row: Row<'a>) -> Self {
+        Self { span: Span { until: FOREVER, ..row.span() }, ..Self::of(row) }
+    }
+
+    /// A row of a batch. `None` if it cannot affect any lookup, or is not in the batch.
+    #[inline]
+    pub(super) fn of_event(shape: &Shape, batch: &'a EventBatch, event: EventRow) -> Option<Self> {
+        let (row, rank, deleted) = (batch.row(event.row)?, event_rank(event.rank), event.deleted);
+        let from = event.visible_at.0.max(rank.event_time.0.saturating_add(1));
+        let has_values = || !deleted && shape.inputs.iter().any(|input| row.has(input.position));
+        let has_effect = from != FOREVER && (row.id(&shape.layout).is_some() || has_values());
+        has_effect.then_some(Self { row, rank, span: Span { from, until: FOREVER }, deleted })
+    }
 }
 
 impl Leaf {
@@ -40,9 +58,7 @@ impl Leaf {
     pub(super) fn of<'a>(layout: &Layout, rows: impl Iterator<Item = Row<'a>>) -> Self {
         let mut leaf = Self::default();
         make_room(&mut leaf.words, rows.size_hint().0 * layout.width);
-        for (index, row) in rows.enumerate() {
-            leaf.insert(layout, index, Version::of(row));
-        }
+        rows.for_each(|row| leaf.push(layout, Version::of(row)));
         leaf
     }
 
@@ -83,19 +99,44 @@ impl Leaf {
         low
     }
 
-    /// Inserts a version before the row at `index`.
-    pub(super) fn insert(&mut self, layout: &Layout, index: usize, version: Version<'_>) {
-        let (start, end) = (index * layout.width, self.words.len());
+    /// Adds a version after all rows.
+    #[inline]
+    pub(super) fn push(&mut self, layout: &Layout, version: Version<'_>) {
+        let start = self.words.len();
         make_room(&mut self.words, layout.width);
         self.words.extend_from_slice(version.row.words);
-        self.words.copy_within(start..end, start + layout.width);
-        let mut row = self.row_mut(layout, index);
-        row.words.copy_from_slice(version.row.words);
+        let mut row = RowMut { words: self.words.split_at_mut(start).1, overflow: &mut self.overflow };
         match version.deleted {
             true => row.clear_values(layout),
             false => row.adopt(layout, version.row),
         }
         row.set_times(layout, version.rank, version.span);
+    }
+
+    /// Inserts a version before the row at `index`.
+    pub(super) fn insert(&mut self, layout: &Layout, index: usize, version: Version<'_>) {
+        self.push(layout, version);
+        self.words.split_at_mut(index * layout.width).1.rotate_right(layout.width);
+    }
+
+    /// Removes the last row. What it has in the overflow stays until [`Self::take_rows`].
+    pub(super) fn pop(&mut self, layout: &Layout) {
+        self.words.truncate(self.words.len().saturating_sub(layout.width));
+    }
+
+    /// Moves the rows into the smallest leaf that holds them, and keeps the memory for the next ones.
+    pub(super) fn take_rows(&mut self, layout: &Layout) -> Self {
+        let mut taken = Self::default();
+        match self.overflow {
+            Some(_) => taken = Self::of(layout, self.rows(layout)),
+            None => {
+                make_room(&mut taken.words, self.words.len());
+                taken.words.extend_from_slice(&self.words);
+            }
+        }
+        self.words.clear();
+        self.overflow = None;
+        taken
     }
 
     /// Changes when a version counts, or removes it if there is no such time.

@@ -12,6 +12,7 @@ use super::{
     latest::Latest,
     leaf::Leaf,
     node::{Body, Node},
+    parts::Folded,
     root::Root,
     row::{FOREVER, Layout, Row},
     shape::{Feature, InputShape},
@@ -49,7 +50,6 @@ pub(super) struct Lookup<'a> {
     pub(super) layout: &'a Layout,
     pub(super) input: &'a InputShape,
     pub(super) root: &'a Root,
-    /// `None` if the windows of the input have a start.
     pub(super) fold: Option<&'a Fold>,
     pub(super) time: TimestampUs,
 }
@@ -160,7 +160,8 @@ impl<'a> Lookup<'a> {
     /// The event times in the window of a feature.
     #[inline]
     fn times(&self, feature: &Feature) -> Range<i64> {
-        feature.window.start(self.time.0)..feature.window.end(self.time.0).min(self.at())
+        let [start, end] = feature.window.both_bounds(self.at());
+        start..end
     }
 
     /// Completes a collector with the events of a window. It has those from `from` on, if that is set.
@@ -171,10 +172,15 @@ impl<'a> Lookup<'a> {
             return;
         }
         self.collect(self.root, &missing, collector);
-        // No window of this input has a start, so this happens once.
-        if let Some(fold) = self.fold {
-            collector.add_node(self.input, fold.summary(self.input.position));
+        // Functions that count each value never get here: their events are not folded.
+        if let Some(fold) = self.fold.filter(|fold| missing.start < fold.end) {
             self.collect(&fold.waiting, &missing, collector);
+            fold.visit(&missing, &mut |folded| match folded {
+                Folded::Rows(rows) => self.collect(rows, &missing, collector),
+                Folded::Totals(totals) => {
+                    collector.add_node(self.input, totals.summary(self.input.position));
+                }
+            });
         }
     }
 
@@ -236,12 +242,15 @@ impl<'a> Lookup<'a> {
     }
 
     fn last_k(&self, feature: &Feature) -> Result<Value> {
-        let mut latest =
-            Latest::new(self.layout, self.input, feature.function, self.times(feature), self.at());
+        let times = self.times(feature);
+        let mut latest = Latest::new(self.layout, self.input, feature.function, times.clone(), self.at());
         latest.search(self.root);
-        if let Some(fold) = self.fold {
+        if let Some(fold) = self.fold.filter(|fold| times.start < fold.end.min(times.end)) {
             latest.search(&fold.waiting);
-            latest.search_leaf(&fold.totals.listed);
+            fold.visit(&times, &mut |folded| match folded {
+                Folded::Rows(rows) => latest.search(rows),
+                Folded::Totals(totals) => latest.search_leaf(&totals.listed),
+            });
         }
         let rows = latest.rows();
         if rows.len() == 0 {

@@ -10,14 +10,16 @@
 //!   never count are not kept. So the rows do not depend on the order of offers;
 //! - a lookup takes time that is logarithmic in the number of events, for each row that is not settled at its time. Functions
 //!   that count each value also take time for each of them, and other functions with `by` for each event;
-//! - if a window has no start, old rows are not dropped but *folded* into a summary.
+//! - if a window has no start, old rows are not dropped but *folded* into a summary. So are most rows of a large key, in parts.
 //!
 //! Ids other than one integer are compared by a keyed hash of 64 bits, and only among the rows of one microsecond. `distinct` compares
 //! values that are not numbers or times by a keyed hash of 128 bits. The keys are random, but results do not depend on them.
 
 mod batch;
+mod builder;
 mod distinct;
 mod fold;
+mod folding;
 mod histogram;
 mod latest;
 mod leaf;
@@ -30,29 +32,27 @@ mod root;
 mod row;
 mod shape;
 mod summary;
+mod totals;
 mod value_counts;
-
-use std::cmp::Ordering;
 
 use lineate_segment::Rank;
 use lineate_types::TimestampUs;
 
-use self::{
-    fold::Fold,
-    leaf::Version,
-    lookup::Lookup,
-    parts::FoldParts,
-    root::Root,
-    row::{FOREVER, Row, Span},
-};
-use crate::Result;
-use crate::event_rank;
+use self::{fold::Fold, leaf::Version, lookup::Lookup, parts::FoldParts, root::Root, row::FOREVER};
+use crate::{Error, Result};
 
 pub use batch::EventBatch;
+#[doc(hidden)]
+pub use builder::TreeBuilder;
+#[doc(hidden)]
+pub use folding::{Folding, PartSizes};
 pub use lookup::Value;
 #[doc(hidden)]
 pub use parts::OutdatedPart;
 pub use shape::Shape;
+
+/// The most rows that one call of [`EventTree::tidy`] folds, apart from those with the time of the last one.
+const FOLDED_AT_ONCE: usize = 16_384;
 
 /// The events of one key. An empty tree allocates nothing.
 #[derive(Debug)]
@@ -88,38 +88,32 @@ impl EventTree {
     /// Returns false if nothing changed: the row is known, has expired, is behind the fold, cannot affect any lookup, or is not in the
     /// batch. A row behind a fold that has parts outdates its part.
     pub fn offer(&mut self, shape: &Shape, batch: &EventBatch, event: EventRow) -> bool {
-        let (rank, deleted) = (event_rank(event.rank), event.deleted);
-        let Some(row) = batch.row(event.row) else { return false };
-        let from = event.visible_at.0.max(rank.event_time.0.saturating_add(1));
-        if rank.event_time < self.oldest
-            && let Some(fold) = &mut self.fold
-            && let Some(parts) = &mut fold.parts
-        {
-            parts.miss(rank.event_time.0, from);
-        }
-        let has_values = || !deleted && shape.inputs.iter().any(|input| row.has(input.position));
-        if rank.event_time < self.oldest
-            || from == FOREVER
-            || (row.id(&shape.layout).is_none() && !has_values())
-        {
-            return false;
-        }
-        let mut version = Version { row, rank, span: Span { from, until: FOREVER }, deleted };
-        let end = self.root.end_before(&shape.layout, rank.event_time.0);
-        let Some(index) = end.or_else(|| self.fit_in(shape, &mut version)) else { return false };
-        self.root.insert(shape, index, &version);
-        true
+        Version::of_event(shape, batch, event).is_some_and(|version| self.add(shape, version))
+    }
+
+    /// Offers all rows of another tree. Returns false if this one cannot have them all: the other has folded some, or one is behind a
+    /// fold without parts. Internal.
+    #[doc(hidden)]
+    pub fn absorb(&mut self, shape: &Shape, other: &Self) -> bool {
+        let mut has_all = other.fold.is_none();
+        other.root.for_each_row(&shape.layout, &mut |row| {
+            has_all &= self.has_parts() || !self.is_behind_fold(TimestampUs(row.time()));
+            self.add(shape, Version::unreplaced(row));
+        });
+        has_all
     }
 
     /// Calls `out` once for each aggregate, in no particular order, with its position among those of [`Windows`](crate::Windows) and its
     /// result at `at`. That is exact unless a window begins before the bound of [`Self::expire`].
     ///
     /// # Errors
-    /// A list is too large for Arrow, or a window has too many groups.
+    /// A list is too large for Arrow, a window has too many groups, or [parts are outdated](Self::outdated_parts).
     pub fn read(&self, shape: &Shape, at: TimestampUs, mut out: impl FnMut(usize, Value)) -> Result<()> {
-        let (layout, root) = (&shape.layout, &self.root);
+        let (layout, root, fold) = (&shape.layout, &self.root, self.fold.as_deref());
+        if self.parts().is_some_and(|(parts, end)| parts.lack_rows(shape, at.0.min(FOREVER - 1), end)) {
+            return Err(Error::OutdatedParts);
+        }
         shape.inputs.iter().try_for_each(|input| {
-            let fold = self.fold.as_deref().filter(|_| input.treatment.is_lifetime);
             let lookup = Lookup { layout, input, root, fold, time: at };
             match shape.groups_of(input) {
                 Some(by) => lookup.answer_groups(by, &mut out),
@@ -151,23 +145,40 @@ impl EventTree {
     pub fn expire(&mut self, shape: &Shape, before: TimestampUs) {
         self.oldest = self.oldest.max(before);
         self.root.expire(shape, before.0);
+        self.fold.take_if(|fold| fold.end <= before.0);
     }
 
-    /// Like [`Self::expire`], but windows without a start keep the events as a summary. Versions that begin or cease to count after
-    /// `settled_by` stay as rows.
+    /// Drops or folds the rows that lookups no longer need. Returns whether a further call would fold more. Internal.
     ///
-    /// Reads stay exact from [`Self::answers_from`] on, if no window starts or ends before `before`, and no row was offered
-    /// [behind the fold](Self::is_behind_fold).
+    /// Reads stay exact from [`Self::answers_from`] on, unless a row was offered [behind a fold](Self::is_behind_fold) without parts.
     #[doc(hidden)]
-    pub fn fold(&mut self, shape: &Shape, before: TimestampUs, settled_by: TimestampUs) {
-        if self.fold.is_none() && self.root.get(&shape.layout, 0).is_none_or(|row| row.time() >= before.0) {
-            return;
+    pub fn tidy(&mut self, shape: &Shape, folding: &Folding) -> bool {
+        if !shape.has_lifetime {
+            self.expire(shape, TimestampUs(folding.windows_from));
         }
-        let fold = self.fold.get_or_insert_with(|| Box::new(Fold::new(shape)));
-        if let Some(latest) = fold.take_from(shape, &mut self.root, before.0, settled_by.0) {
-            // Later events can still be taken, however old they are.
-            self.oldest = self.oldest.max(TimestampUs(latest + 1));
+        if let Some(fold) = &mut self.fold {
+            fold.tidy(shape, folding);
         }
+        let (layout, due) = (&shape.layout, self.rows_to_fold(shape, folding));
+        let last_due = due.min(FOLDED_AT_ONCE).checked_sub(1).and_then(|index| self.root.get(layout, index));
+        let Some(before) = last_due.map(|row| row.time() + 1) else { return false };
+
+        let mut builder = TreeBuilder::extending(shape, folding.clone(), self.fold.take());
+        let mut last_time = None;
+        self.root.take_before(shape, before, &mut |row| {
+            last_time = Some(row.time());
+            builder.push_version(Version::unreplaced(row));
+        });
+        // That takes whole leaves, so it can have left some rows of its last event time.
+        while let Some(row) = self.root.get(layout, 0).filter(|row| Some(row.time()) == last_time) {
+            builder.push_version(Version::unreplaced(row));
+            self.root.shorten(shape, 0, None);
+        }
+
+        // Later events can still be taken, however old they are.
+        let folded = builder.finish();
+        (self.fold, self.oldest) = (folded.fold, self.oldest.max(folded.oldest));
+        due > FOLDED_AT_ONCE && last_time.is_some()
     }
 
     /// Whether a row with an event time may be a version of an event that was folded. The tree cannot take it, and must be built anew
@@ -183,36 +194,30 @@ impl EventTree {
         self.parts().is_some()
     }
 
-    /// Whether a part lacks a row that a lookup at a time sees. Internal.
+    /// How many rows it has, with those in parts. Internal.
     #[doc(hidden)]
-    #[inline]
-    pub fn is_outdated(&self, at: TimestampUs) -> bool {
-        self.parts().is_some_and(|parts| parts.outdated_from <= at.0)
+    pub fn rows(&self, shape: &Shape) -> u64 {
+        self.root.len(&shape.layout) as u64 + self.parts().map_or(0, |(parts, _)| parts.rows_from(i64::MIN))
     }
 
-    /// The parts that must be replaced before a lookup at a time. Internal.
+    /// The parts that must be replaced before the upcoming lookups: they lack late rows, or the bound of a window is in them. Internal.
     #[doc(hidden)]
-    pub fn outdated_parts(&self, at: TimestampUs) -> Vec<OutdatedPart> {
-        self.parts().map(|parts| parts.outdated(at.0, self.oldest.0)).unwrap_or_default()
+    pub fn outdated_parts(&self, folding: &Folding) -> Vec<OutdatedPart> {
+        self.parts().map(|(parts, end)| parts.outdated(folding, end)).unwrap_or_default()
     }
 
-    /// Whether a part is still as [`Self::outdated_parts`] returned it. Internal.
+    /// Whether it is quicker to build the tree anew than to replace the parts that lack late rows. Internal.
     #[doc(hidden)]
-    pub fn awaits(&self, part: &OutdatedPart) -> bool {
-        self.parts().is_some_and(|parts| parts.is_unchanged(part, self.oldest.0))
+    pub fn is_mostly_outdated(&self) -> bool {
+        self.parts().is_some_and(|(parts, _)| parts.are_mostly_outdated())
     }
 
-    /// Replaces a part that the tree [awaits](Self::awaits). `folded` must have folded exactly the rows with its times. Internal.
+    /// Replaces outdated parts, unless they have changed since. `folded` must come from [`TreeBuilder::for_part`], with all rows that
+    /// had their times when [`Self::outdated_parts`] returned them. Internal.
     #[doc(hidden)]
     pub fn replace_part(&mut self, shape: &Shape, part: &OutdatedPart, folded: Self) {
-        if !self.awaits(part) {
-            return;
-        }
-        let Some(fold) = &mut self.fold else { return };
-        fold.replace_part(shape, &part.times, folded.fold.map_or_else(|| Fold::new(shape), |new| *new));
-        // Folding takes whole leaves, so it can have left some rows of its last event time. The new part has them.
-        while self.root.get(&shape.layout, 0).is_some_and(|row| row.time() < part.times.end) {
-            self.root.shorten(shape, 0, None);
+        if let Some(fold) = &mut self.fold {
+            fold.replace_part(shape, part, folded.fold.map_or_else(|| Fold::new(shape), |new| *new));
         }
     }
 
@@ -230,42 +235,47 @@ impl EventTree {
 
     /// Whether there are no rows, and none were folded.
     pub fn is_empty(&self) -> bool {
-        self.fold.is_none() && matches!(&self.root, Root::Small(leaf) if leaf.is_empty())
+        self.fold.is_none() && self.root.is_empty()
+    }
+
+    /// The parts of the fold, and the end of the last one.
+    #[inline]
+    fn parts(&self) -> Option<(&FoldParts, i64)> {
+        let fold = self.fold.as_deref()?;
+        Some((fold.parts()?, fold.end))
     }
 
     #[inline]
-    fn parts(&self) -> Option<&FoldParts> {
-        self.fold.as_ref()?.parts.as_deref()
+    fn add(&mut self, shape: &Shape, version: Version<'_>) -> bool {
+        if version.rank.event_time >= self.oldest {
+            return self.root.add(shape, version);
+        }
+        if let Some(fold) = &mut self.fold {
+            fold.miss(version.rank.event_time.0, version.span.from);
+        }
+        false
     }
 
-    /// Fits a version between the other versions of its event, and returns its index. `None` if it is known, or would never count.
-    fn fit_in(&mut self, shape: &Shape, version: &mut Version<'_>) -> Option<usize> {
-        let (layout, rank, from) = (&shape.layout, version.rank, version.span.from);
-        let (time, id) = (rank.event_time.0, version.row.id(layout));
-        let order = |row: Row<'_>| {
-            row.time().cmp(&time).then_with(|| row.id(layout).cmp(&id)).then_with(|| row.rank().cmp(&rank))
-        };
-        let is_same_event = |row: &Row<'_>| row.time() == time && id.is_some() && row.id(layout) == id;
-        let mut index = self.root.partition_point(layout, time, &|row| order(row) == Ordering::Less);
+    /// How many of the first rows are due for the fold: the old ones, and whole parts of a large key.
+    fn rows_to_fold(&self, shape: &Shape, folding: &Folding) -> usize {
+        let (layout, sizes) = (&shape.layout, shape.sizes);
+        let rows_before = |time: i64| self.root.partition_point(layout, time, &|row| row.time() < time);
+        let rows = self.root.len(layout);
+        let folded = self.parts().map_or(0, |(parts, _)| parts.rows_from(folding.windows_from) as usize);
+        if !shape.has_lifetime && rows + folded <= sizes.large_key {
+            return 0;
+        }
 
-        if let Some(next) = self.root.get(layout, index) {
-            if is_same_event(&next) {
-                version.span.until = next.span().from;
+        // Without a window that needs them, old rows only go with a part: they are the expired ones of the first leaf.
+        let old = rows_before(folding.windows_from);
+        let beyond_recent = rows_before(folding.singles_from).min(rows.saturating_sub(sizes.recent));
+        let in_parts = match rows - old + folded > sizes.large_key {
+            true => {
+                rows_before(folding.recent_from).max(beyond_recent).saturating_sub(old) / sizes.part
+                    * sizes.part
             }
-            if order(next) == Ordering::Equal || version.span.until <= from {
-                return None;
-            }
-        }
-        while let Some(previous) = index.checked_sub(1)
-            && let Some(span) = self.root.get(layout, previous).filter(is_same_event).map(Row::span)
-        {
-            if span.from < from {
-                self.root.shorten(shape, previous, Some(Span { until: from, ..span }));
-                break;
-            }
-            self.root.shorten(shape, previous, None);
-            index = previous;
-        }
-        Some(index)
+            false => 0,
+        };
+        if in_parts == 0 && !shape.has_lifetime { 0 } else { old + in_parts }
     }
 }

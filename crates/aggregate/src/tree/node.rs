@@ -45,6 +45,19 @@ impl Node {
         node
     }
 
+    /// The tree of some leaves in their order, with full nodes. There must be at least one.
+    pub(super) fn of_leaves(shape: &Shape, leaves: impl Iterator<Item = Leaf>) -> Self {
+        let mut nodes: Vec<Self> = leaves.map(|leaf| Self::of(shape, Body::Leaf(leaf))).collect();
+        while nodes.len() > CHILDREN {
+            let mut rest = nodes.into_iter();
+            let parents = rest.len().div_ceil(CHILDREN);
+            nodes = (0..parents)
+                .map(|_| Self::of(shape, Body::Children(rest.by_ref().take(CHILDREN).collect())))
+                .collect();
+        }
+        Self::of(shape, Body::Children(nodes))
+    }
+
     /// The memory of the subtree, without the node itself.
     pub(super) fn bytes(&self) -> usize {
         let body = match &self.body {

@@ -1,5 +1,7 @@
 //! The rows of one key. Most keys have few, and only pay for a leaf.
 
+use std::cmp::Ordering;
+
 use super::{
     distinct::ValueIndex,
     leaf::{LEAF_ROWS, Leaf, Version},
@@ -34,6 +36,21 @@ impl Default for Root {
 }
 
 impl Root {
+    /// The tree of some leaves in their order. None may be empty.
+    pub(super) fn of_leaves(shape: &Shape, mut leaves: impl ExactSizeIterator<Item = Leaf>) -> Self {
+        if leaves.len() <= 1 {
+            return Self::Small(leaves.next().unwrap_or_default());
+        }
+        let mut indexes = ValueIndexes::new(shape);
+        let node = Node::of_leaves(shape, leaves.inspect(|leaf| indexes.insert_leaf(shape, leaf)));
+        Self::Large(Box::new(Large { node, indexes }))
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        matches!(self, Self::Small(leaf) if leaf.is_empty())
+    }
+
     pub(super) fn len(&self, layout: &Layout) -> usize {
         match self {
             Self::Small(leaf) => leaf.len(layout),
@@ -96,15 +113,22 @@ impl Root {
         }
     }
 
+    /// Adds a version that nothing replaces yet. Returns false if it is known, or would never count.
+    #[inline]
+    pub(super) fn add(&mut self, shape: &Shape, mut version: Version<'_>) -> bool {
+        let end = self.end_before(&shape.layout, version.rank.event_time.0);
+        let Some(index) = end.or_else(|| self.fit_in(shape, &mut version)) else { return false };
+        self.insert(shape, index, &version);
+        true
+    }
+
     /// Inserts a version before the row at `index`.
     pub(super) fn insert(&mut self, shape: &Shape, index: usize, version: &Version<'_>) {
         if let Self::Small(leaf) = self
             && leaf.len(&shape.layout) == LEAF_ROWS
         {
             let mut indexes = ValueIndexes::new(shape);
-            for row in leaf.rows(&shape.layout).filter(|row| row.span().is_final()) {
-                indexes.insert(shape, row, row.time());
-            }
+            indexes.insert_leaf(shape, leaf);
             let node = Node::of(shape, Body::Leaf(std::mem::take(leaf)));
             *self = Self::Large(Box::new(Large { node, indexes }));
         }
@@ -167,6 +191,37 @@ impl Root {
         }
     }
 
+    /// Fits a version between the other versions of its event, and returns its index. `None` if it is known, or would never count.
+    fn fit_in(&mut self, shape: &Shape, version: &mut Version<'_>) -> Option<usize> {
+        let (layout, rank, from) = (&shape.layout, version.rank, version.span.from);
+        let (time, id) = (rank.event_time.0, version.row.id(layout));
+        let order = |row: Row<'_>| {
+            row.time().cmp(&time).then_with(|| row.id(layout).cmp(&id)).then_with(|| row.rank().cmp(&rank))
+        };
+        let is_same_event = |row: &Row<'_>| row.time() == time && id.is_some() && row.id(layout) == id;
+        let mut index = self.partition_point(layout, time, &|row| order(row) == Ordering::Less);
+
+        if let Some(next) = self.get(layout, index) {
+            if is_same_event(&next) {
+                version.span.until = next.span().from;
+            }
+            if order(next) == Ordering::Equal || version.span.until <= from {
+                return None;
+            }
+        }
+        while let Some(previous) = index.checked_sub(1)
+            && let Some(span) = self.get(layout, previous).filter(is_same_event).map(Row::span)
+        {
+            if span.from < from {
+                self.shorten(shape, previous, Some(Span { until: from, ..span }));
+                break;
+            }
+            self.shorten(shape, previous, None);
+            index = previous;
+        }
+        Some(index)
+    }
+
     /// Drops the levels that are no longer needed.
     fn shrink(&mut self) {
         if let Self::Large(large) = self {
@@ -190,6 +245,16 @@ impl ValueIndexes {
 
     fn bytes(&self) -> usize {
         block_bytes(size_of_val(&*self.0)) + self.0.iter().map(|(_, index)| index.bytes()).sum::<usize>()
+    }
+
+    /// Adds the final versions of a leaf.
+    fn insert_leaf(&mut self, shape: &Shape, leaf: &Leaf) {
+        if self.0.is_empty() {
+            return;
+        }
+        for row in leaf.rows(&shape.layout).filter(|row| row.span().is_final()) {
+            self.insert(shape, row, row.time());
+        }
     }
 
     /// Adds a final version.

@@ -6,9 +6,10 @@ use std::{
 };
 
 use arrow::datatypes::{Schema, ToByteSlice};
-use lineate_types::{AggregateFunction, DataType, WindowBounds};
+use lineate_types::{AggregateFunction, DataType, DurationUs, WindowBounds};
 
 use super::{
+    folding::PartSizes,
     leaf::LEAF_ROWS,
     row::{Layout, Row},
     value_counts::MOST_VALUES,
@@ -26,6 +27,8 @@ use crate::{
 const NODE_BYTES: usize = 128;
 const SUMMARY_BYTES: usize = 96;
 const TEXT_BYTES: usize = 32;
+/// What they assume for each event below the bins of a percentile.
+const HISTOGRAM_BYTES: usize = 24;
 
 /// What `distinct` compares: the word of a number or time, or the hash of another value.
 pub(super) type Fingerprint = [u64; 2];
@@ -39,6 +42,15 @@ pub struct Shape {
     /// The number of columns of the identity. They share one word.
     pub(super) id_columns: usize,
     pub(super) tie_breakers: TieBreakers,
+    /// The distinct windows of all aggregates.
+    pub(super) windows: Vec<Window>,
+    /// Whether one of them has no start.
+    pub(super) has_lifetime: bool,
+    /// See [`Windows::horizon`].
+    pub(super) horizon: DurationUs,
+    /// The same for the aggregates that need each event.
+    pub(super) horizon_of_singles: DurationUs,
+    pub(super) sizes: PartSizes,
     hashing: RandomState,
 }
 
@@ -141,13 +153,50 @@ impl Shape {
                 features,
             });
         }
+        let mut distinct_windows: Vec<Window> =
+            windows.outputs().iter().map(|output| output.window).collect();
+        distinct_windows.sort_unstable();
+        distinct_windows.dedup();
+        let singles = inputs
+            .iter()
+            .flat_map(|input| input.features.iter().filter(|feature| input.needs_each_event(feature)));
         Self {
+            horizon_of_singles: singles.map(|feature| feature.window.reach()).max().unwrap_or(DurationUs(0)),
             layout,
             inputs,
             id_columns: id_columns.unwrap_or(0),
             tie_breakers,
+            windows: distinct_windows,
+            has_lifetime: windows.has_lifetime(),
+            horizon: windows.horizon(),
+            sizes: PartSizes::USUAL,
             hashing: RandomState::new(),
         }
+    }
+
+    /// The same shape with other sizes of parts. Internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_part_sizes(self, sizes: PartSizes) -> Self {
+        Self { sizes, ..self }
+    }
+
+    /// How many rows make a key large, and how many its parts have. Internal.
+    #[doc(hidden)]
+    pub fn part_sizes(&self) -> PartSizes {
+        self.sizes
+    }
+
+    /// The positions of the aggregates for which even a large key keeps each event, because no summary answers them. Internal.
+    #[doc(hidden)]
+    pub fn unsummarized(&self) -> Vec<usize> {
+        let features = self
+            .inputs
+            .iter()
+            .flat_map(|input| input.features.iter().filter(|feature| input.needs_each_event(feature)));
+        let mut positions: Vec<usize> = features.map(|feature| feature.position).collect();
+        positions.sort_unstable();
+        positions
     }
 
     /// A shape for reading the same trees without some aggregates with `by`, given by their positions. Internal.
@@ -158,13 +207,13 @@ impl Shape {
         for input in inputs.iter_mut().filter(|input| input.treatment.grouping.is_some()) {
             input.features.retain(|feature| !positions.contains(&feature.position));
         }
-        Self { layout: self.layout.clone(), inputs, hashing: self.hashing.clone(), ..*self }
+        let (layout, windows) = (self.layout.clone(), self.windows.clone());
+        Self { layout, inputs, windows, hashing: self.hashing.clone(), ..*self }
     }
 
     /// Estimates the memory for one event. It assumes an id, and short texts.
     pub fn bytes_per_event(&self) -> usize {
         const VALUE_COUNTS_BYTES: usize = 40;
-        const HISTOGRAM_BYTES: usize = 24;
         const VALUE_INDEX_BYTES: usize = 40;
         let row = self.row_bytes();
         let node = NODE_BYTES + self.inputs.len() * SUMMARY_BYTES;
@@ -177,25 +226,30 @@ impl Shape {
         row + row / 8 + node.div_ceil(LEAF_ROWS * 3 / 4) + indexes.sum::<usize>()
     }
 
-    /// Estimates the memory for the events of a key that were [folded](super::EventTree::fold). Zero if all windows have a start.
+    /// Estimates the memory for one event in a part of a large key, without the parts that keep their rows. Internal.
+    #[doc(hidden)]
+    pub fn bytes_per_folded_event(&self) -> usize {
+        let histograms = self.inputs.iter().filter(|input| input.needs.histogram).count();
+        self.bytes_per_part(false).div_ceil(self.sizes.part) + histograms * HISTOGRAM_BYTES / 2
+    }
+
+    /// Estimates the memory for the events of a key that only windows without a start reach. Zero if all windows have a start.
     #[doc(hidden)]
     pub fn bytes_per_fold(&self) -> usize {
-        if self.lifetime_inputs().next().is_none() {
-            return 0;
-        }
-        let features = self.lifetime_inputs().flat_map(|input| &input.features);
-        let listed: usize = features.filter_map(|feature| feature.function.k()).map(|k| k as usize).sum();
+        if self.has_lifetime { self.bytes_per_part(true) } else { 0 }
+    }
+
+    fn bytes_per_part(&self, is_old: bool) -> usize {
+        let features =
+            self.inputs.iter().filter(|input| input.is_folded(is_old)).flat_map(|input| &input.features);
+        let lists = features.filter(|feature| feature.function.is_last_k());
+        let listed: usize = lists.filter_map(|feature| feature.function.k()).map(|k| k as usize).sum();
         NODE_BYTES + self.inputs.len() * SUMMARY_BYTES + listed * self.row_bytes()
     }
 
     /// The input that another one is grouped by.
     pub(super) fn groups_of(&self, input: &InputShape) -> Option<&InputShape> {
         self.inputs.get(input.treatment.grouping?.input)
-    }
-
-    /// The inputs whose windows have no start.
-    pub(super) fn lifetime_inputs(&self) -> impl Iterator<Item = &InputShape> {
-        self.inputs.iter().filter(|input| input.treatment.is_lifetime)
     }
 
     fn row_bytes(&self) -> usize {
@@ -210,6 +264,17 @@ impl Shape {
 }
 
 impl InputShape {
+    /// Whether a fold summarizes it. Old rows are only in windows without a start.
+    #[inline]
+    pub(super) fn is_folded(&self, is_old: bool) -> bool {
+        !is_old || self.treatment.is_lifetime
+    }
+
+    /// Whether one of its aggregates counts each value or has groups, which the summaries of a fold cannot answer.
+    fn needs_each_event(&self, feature: &Feature) -> bool {
+        feature.is_indexed() || feature.is_tallied() || self.treatment.grouping.is_some()
+    }
+
     /// The word of a row that has a value, if the values are stored as words.
     #[inline]
     pub(super) fn word(&self, row: Row<'_>) -> Option<(i64, WordType)> {

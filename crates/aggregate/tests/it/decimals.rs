@@ -10,7 +10,7 @@ use arrow::{
 };
 use lineate_aggregate::{
     EventColumns, Slices, Sweep, Version, Windows,
-    tree::{EventBatch, EventRow, EventTree, Shape, Value},
+    tree::{EventBatch, EventRow, EventTree, Folding, Shape, Value},
 };
 use lineate_segment::Rank;
 use lineate_types::{
@@ -116,7 +116,10 @@ fn trees_equal_sweeps_before_and_after_they_fold() {
         let swept = case.sweep();
         for (row, label) in case.labels.iter().enumerate() {
             if seed % 2 == 1 {
-                tree.fold(&shape, TimestampUs(label - WINDOW - 2 * OFFSET), TimestampUs(*label));
+                let mut folding =
+                    Folding::new(&shape, TimestampUs(*label), TimestampUs(*label)..=TimestampUs(*label));
+                folding.windows_from = label - WINDOW - 2 * OFFSET;
+                tree.tidy(&shape, &folding);
             }
             let compare = |position: usize, value: Value| {
                 let about = format!("seed {seed}: {} at {label}", case.aggregates[position]);

@@ -1,5 +1,7 @@
 //! The tree and the sweep against the definition of the aggregates, which is written down here without any of their code.
 
+mod parts;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -11,7 +13,7 @@ use arrow::{
 };
 use lineate_aggregate::{
     EventColumns, Sweep, Version, Windows,
-    tree::{EventBatch, EventRow, EventTree, Shape, Value},
+    tree::{EventBatch, EventRow, EventTree, Folding, PartSizes, Shape, TreeBuilder, Value},
 };
 use lineate_segment::Rank;
 use lineate_types::{
@@ -91,6 +93,10 @@ fn lookups_equal_the_definition_for_any_order_of_offers() {
             let again = order[random.below(offered as i64 + 1) as usize];
             assert!(!case.offer(&mut tree, again), "seed {seed}: row {again} was taken twice");
         }
+        // A builder gets some rows twice, as from a run and the segment that it became.
+        let builder = TreeBuilder::new(&case.shape, case.folding_before(i64::MIN, 0));
+        let built = case.build(builder, order.iter().chain(&order[..rows / 4]).copied());
+        case.check(&built, rows, duration / 2, seed);
         for at in [duration / 3, random.below(duration), duration, duration + random.below(duration)] {
             case.check(&tree, rows, at, seed);
         }
@@ -137,7 +143,7 @@ fn a_tree_that_folds_stays_exact_and_small() {
             case.offer(&mut tree, row);
             case.offer(&mut unfolded, row);
             if row % 50 == 49 {
-                tree.fold(&case.shape, TimestampUs(now - 20), TimestampUs(now));
+                tree.tidy(&case.shape, &case.folding_before(now - 41, now));
                 assert!(tree.answers_from().0 <= now);
             }
             if row % 500 == 499 {
@@ -145,69 +151,13 @@ fn a_tree_that_folds_stays_exact_and_small() {
             }
         }
         let end = TimestampUs(3 * DURATION);
-        tree.fold(&case.shape, TimestampUs(2 * DURATION), end);
+        tree.tidy(&case.shape, &case.folding_before(2 * DURATION, end.0));
         case.check(&tree, case.events.len(), end.0, seed);
         assert!(
             tree.is_behind_fold(TimestampUs(DURATION / 2)) && !tree.is_behind_fold(TimestampUs(DURATION))
         );
         assert!(tree.bytes() * 10 < unfolded.bytes(), "{} of {} bytes", tree.bytes(), unfolded.bytes());
     }
-}
-
-#[test]
-fn late_rows_have_only_their_parts_of_a_fold_replaced() {
-    const DURATION: i64 = 4_000;
-    const ON_TIME: usize = 30_000;
-    let mut events = history(&mut Random(7), ON_TIME, DURATION, false);
-    events.sort_by_key(|event| event.rank.event_time);
-    // A deletion, a correction, a deletion in the last part, and then so many new events that a part is split.
-    for (row, deleted) in [(5, true), (15_000, false), (ON_TIME - 400, true)] {
-        let old = events[row].clone();
-        let rank = Rank { created_time: Some(TimestampUs(3 * DURATION)), ..old.rank };
-        events.push(Event { rank, deleted, amount: Some(-1e9), visible_at: DURATION, ..old });
-    }
-    events.extend((0..12_000).map(|id: i64| {
-        let event = plain_event(id % 500);
-        Event { id: Some(1_000 + id), rank: Rank { ordinal: 100_000 + id, ..event.rank }, ..event }
-    }));
-    let functions = [Count, Sum, Min, Max, LastK { k: 200 }];
-    let mut aggregates = functions.map(|function| lifetime(function, "amount")).to_vec();
-    aggregates.push(lifetime(LastUnique { k: 9 }, "items"));
-    let case = Case::new(aggregates, Identity::Integer, events);
-    let now = TimestampUs(DURATION);
-    let mut tree = EventTree::default();
-    for row in 0..ON_TIME {
-        case.offer(&mut tree, row);
-    }
-    tree.fold(&case.shape, TimestampUs(DURATION - 10), now);
-
-    let mut offered = ON_TIME;
-    for late_rows in [1, 1, 1, 11_999, 1] {
-        for row in offered..offered + late_rows {
-            case.offer(&mut tree, row);
-        }
-        offered += late_rows;
-        // A write that overtakes the reader makes it read again.
-        let overtaken = tree.outdated_parts(now).remove(0);
-        case.offer(&mut tree, offered - 1);
-        tree.replace_part(&case.shape, &overtaken, EventTree::default());
-        assert!(tree.is_outdated(now));
-
-        let part = tree.outdated_parts(now).remove(0);
-        let rows: Vec<usize> =
-            (0..offered).filter(|row| part.times.contains(&case.events[*row].rank.event_time.0)).collect();
-        assert!(rows.len() < 12_000 + late_rows, "{} rows", rows.len());
-        let mut folded = EventTree::default();
-        for row in rows {
-            case.offer(&mut folded, row);
-        }
-        folded.fold(&case.shape, TimestampUs::MAX, now);
-        tree.replace_part(&case.shape, &part, folded);
-        assert!(!tree.is_outdated(now));
-        case.check(&tree, offered, DURATION, 0);
-    }
-    tree.fold(&case.shape, TimestampUs::MAX, TimestampUs(3 * DURATION));
-    case.check(&tree, offered, 3 * DURATION, 0);
 }
 
 #[test]
@@ -478,13 +428,28 @@ impl Case {
         }
     }
 
-    fn offer(&self, tree: &mut EventTree, row: usize) -> bool {
+    fn event_row(&self, row: usize) -> EventRow {
         let Event { rank, visible_at, deleted, .. } = self.events[row];
-        tree.offer(
-            &self.shape,
-            &self.batch,
-            EventRow { row, rank, visible_at: TimestampUs(visible_at), deleted },
-        )
+        EventRow { row, rank, visible_at: TimestampUs(visible_at), deleted }
+    }
+
+    fn offer(&self, tree: &mut EventTree, row: usize) -> bool {
+        tree.offer(&self.shape, &self.batch, self.event_row(row))
+    }
+
+    /// Folds the rows before a time as old ones, and no others. The times of these tests are far shorter than a day.
+    fn folding_before(&self, before: i64, now: i64) -> Folding {
+        let mut folding = Folding::new(&self.shape, TimestampUs(now), TimestampUs(now)..=TimestampUs(now));
+        (folding.windows_from, folding.singles_from, folding.recent_from) = (before, before, before);
+        folding
+    }
+
+    /// Gives a builder some rows in the order of their times.
+    fn build(&self, mut builder: TreeBuilder<'_>, rows: impl Iterator<Item = usize>) -> EventTree {
+        let mut rows: Vec<usize> = rows.collect();
+        rows.sort_by_key(|row| self.events[*row].rank.event_time);
+        rows.into_iter().for_each(|row| builder.push(&self.batch, self.event_row(row)));
+        builder.finish()
     }
 
     /// Compares a lookup with the definition, applied to the first `offered` rows.

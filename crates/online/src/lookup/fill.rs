@@ -13,7 +13,7 @@ use lineate_segment::{
     run::{RowSource, RunKeys},
     segment::SegmentInfo,
 };
-use lineate_types::{BucketRange, BucketRanges, PeerId, TimestampUs, Withdrawals, limits};
+use lineate_types::{BucketRange, BucketRanges, HistoryId, PeerId, TimestampUs, Withdrawals, limits};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -26,9 +26,7 @@ use crate::{
     row::{PackedRow, RowHeader},
     row_files::{Basis, RowFile, UsableFiles},
     skyline::{FOREVER, Skyline},
-    table::{
-        Change, ChangeKind, EventTable, Floors, HotHistory, HotRows, KEPT, Origin, Source, Table, ranges_of,
-    },
+    table::{Change, ChangeKind, EventTable, Floors, HotHistory, HotRows, KEPT, Source, Table, ranges_of},
 };
 
 /// The approximate number of rows whose keys and times are read at a time.
@@ -101,12 +99,11 @@ impl Online {
         drop(tokio::task::spawn_blocking(move || online.adopt_files()).await);
         let mut placement = self.replica.blobs.watch_placement();
         let (worked, ranges) = watch::channel(self.follow(&mut placement));
-        let both =
-            async { tokio::join!(self.fill_until(placement, worked, &stop), self.keep_files(ranges, &stop)) };
-        tokio::select! {
-            _ = both => {}
-            () = self.expire_events() => {}
-        }
+        tokio::join!(
+            self.fill_until(placement, worked, &stop),
+            self.keep_files(ranges, &stop),
+            self.tidy_events(&stop)
+        );
     }
 
     /// Whether commands that are not applied yet may have replaced the files that the state names.
@@ -270,8 +267,19 @@ impl Online {
     /// Merges the rows that some changes add.
     fn merge(&self, changes: &[Arc<Change>], filling: Filling<'_>) -> Result<()> {
         let changed = changes.iter().fold(BucketRanges::NONE, |all, change| all.with(change.ranges));
-        let filling = Filling { ranges: filling.ranges.common(changed), ..filling };
-        let sources: Vec<Source> = changes.iter().flat_map(|change| change.sources()).collect();
+        let mut filling = Filling { ranges: filling.ranges.common(changed), ..filling };
+        let mut sources: Vec<Source> = Vec::new();
+        for change in changes {
+            match (filling.table, &change.kind) {
+                // This reads the history as it is now, so these ranges also have the loads that wait.
+                (Table::Events(table), ChangeKind::Existing(_)) => {
+                    let ranges = filling.ranges.common(change.ranges);
+                    self.read_existing_events(table, ranges, filling.clock, filling.stop)?;
+                    filling.ranges = filling.ranges.without(ranges);
+                }
+                _ => sources.extend(change.sources()),
+            }
+        }
         if let Table::Rows(history) = filling.table
             && self.is_filled()
             && self.cannot_fit(history, filling.ranges, &sources)
@@ -443,15 +451,21 @@ impl Online {
             if filling.withdrawn.is_some() {
                 return Err(Error::NotFound(format!("segment {} is lost", info.segment)));
             }
-            if !self.is_catching_up() {
-                tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
-            }
-            filling.table.change_coverage(|coverage| coverage.lose(ranges_of(&info)));
+            self.warn_of_lost_segment(history, &info);
+            filling.table.change_coverage(|coverage| {
+                coverage.lose(ranges_of(&info));
+            });
             return Ok(true);
         };
         drop(pin);
         self.visit_source(filling, ranges, segment.as_ref(), info.rows)?;
         Ok(true)
+    }
+
+    pub(super) fn warn_of_lost_segment(&self, history: HistoryId, info: &SegmentInfo) {
+        if !self.is_catching_up() {
+            tracing::warn!(%history, segment = %info.segment, "a segment is lost, so lookups of keys that it may have fail");
+        }
     }
 
     /// Whether a segment cannot change some ranges of a table.
@@ -530,11 +544,8 @@ impl Online {
                     (Table::Rows(history), None) => {
                         self.merge_keys(history, filling, source, &keys, asked)?
                     }
-                    (Table::Events(table), None) if table.folds() => {
-                        self.merge_folded(table, source, &keys, asked, filling.clock)?;
-                    }
                     (Table::Events(table), None) => {
-                        self.merge_events(table, source, &keys, asked, Origin::Change(filling.clock))?;
+                        self.merge_load(table, source, &keys, asked, filling.clock)?
                     }
                 }
             }

@@ -34,16 +34,24 @@ impl Online {
     #[doc(hidden)]
     pub async fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
         let (advice, now, ranges) = (self.advice()?, self.present().at, self.nodes.filled_ranges());
-        let (mut changed, mut loaded, mut held) = (Vec::new(), 0, 0);
+        let (mut changed, mut surely_loaded, mut loaded, mut held) = (Vec::new(), 0, 0, 0);
         for table in self.hot().tables() {
             let segments = self.segments_of_load(table.read_history(), commit_time);
-            loaded += estimated_bytes(&table, &segments, ranges, now);
+            let bytes = estimated_bytes(&table, &segments, ranges, now);
+            loaded += bytes;
+            surely_loaded += match &table {
+                // It depends on their keys how many events need only a summary.
+                Table::Events(events) if events.shape.unsummarized().is_empty() => {
+                    bytes / events.bytes_of(1) as u64 * events.shape.bytes_per_folded_event() as u64
+                }
+                _ => bytes,
+            };
             held += table.bytes() as u64;
             changed.extend((!segments.is_empty()).then_some(table));
         }
         let usable = self.hot().usable_bytes() as u64;
         let lacks_keys = || changed.iter().any(|table| table.lacks_live_keys(self.present().at));
-        if loaded <= usable && loaded + held > usable {
+        if surely_loaded <= usable && loaded + held > usable {
             let is_merged =
                 || changed.iter().all(|table| table.coverage(|coverage| !coverage.needs_work(ranges)));
             // This is sent whenever the tables have no more work.
@@ -53,7 +61,7 @@ impl Online {
                 tracing::debug!("a load is reported before it is known whether its rows fit into memory");
             }
         }
-        (loaded > usable || lacks_keys()).then_some(advice)
+        (surely_loaded > usable || lacks_keys()).then_some(advice)
     }
 
     fn segments_of_load(&self, history: HistoryId, commit_time: TimestampUs) -> Vec<SegmentInfo> {

@@ -109,7 +109,7 @@ impl Online {
             }
             Table::Events(table) => {
                 let (shards, now) = (table.read().shards(), self.present().at);
-                (0..shards).for_each(|shard| table.write().expire(shard, now));
+                (0..shards).for_each(|shard| drop(table.write().tidy(shard, now)));
             }
         }
     }
@@ -121,7 +121,7 @@ impl Online {
             let moment = Moment { as_of: TimestampUs::MAX, ..self.present() };
             let read = match filling.table {
                 Table::Rows(history) => self.read_rows_again(history, some, filling.clock, &moment),
-                Table::Events(table) => self.read_events_again(table, some, filling.clock, &moment),
+                Table::Events(table) => self.read_events_again(table, some, filling.clock),
             };
             if let Err(error) = read {
                 // They are unknown now, so their next lookup reads them.

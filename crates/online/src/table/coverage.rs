@@ -311,10 +311,12 @@ impl Coverage {
         self.ranges.without(self.unmerged)
     }
 
-    /// Notes that a segment with keys of these ranges is lost.
-    pub(crate) fn lose(&mut self, ranges: BucketRanges) {
+    /// Notes that a segment with keys of these ranges is lost. Returns whether that is news for one of them.
+    pub(crate) fn lose(&mut self, ranges: BucketRanges) -> bool {
+        let is_news = !ranges.without(self.lost).is_empty();
         self.lost = self.lost.with(ranges);
         self.find_doubted();
+        is_news
     }
 
     /// Returns a number for entries that are about to be read.

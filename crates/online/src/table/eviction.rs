@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use hashbrown::HashTable;
 use lineate_types::{DurationUs, TimestampUs};
 
-use super::{HotTable, Table};
+use super::{HotTable, Table, budget::Share};
 
 /// The rounds of the hand that an entry can survive without a lookup, if it takes long to read again.
 pub(super) const SPARED_ROUNDS: u8 = 3;
@@ -25,7 +25,26 @@ pub(super) struct Swept<E> {
     pub(super) is_at_end: bool,
 }
 
+/// The memory of a tree that is being built outside its table. It counts against the cache until this is dropped.
+pub(crate) struct Loan(Share);
+
 impl HotTable {
+    /// A loan of no memory yet.
+    pub(crate) fn lend(&self) -> Loan {
+        Loan(Share::of(self.budget.clone()))
+    }
+
+    /// Makes room for a tree that has grown to so many bytes. Returns false if there will never be.
+    pub(crate) fn grow_loan(&self, Loan(lent): &mut Loan, bytes: usize, now: TimestampUs) -> bool {
+        let before = lent.bytes();
+        let fits = bytes <= self.budget.largest_tree()
+            && self.evict_for(bytes.saturating_sub(before), usize::MAX, now);
+        if fits {
+            lent.resize(before, bytes);
+        }
+        fits
+    }
+
     /// Makes room for new entries that take so many bytes together, or at least for some of them.
     pub(crate) fn make_room_for_entries(&self, bytes: usize, now: TimestampUs) {
         self.make_room(bytes.min(self.budget.largest()), now);
@@ -42,7 +61,7 @@ impl HotTable {
     }
 
     /// Makes room for entries that grow. It takes a bounded time, so some memory may be missing until the next call.
-    pub(super) fn make_room_to_grow(&self, bytes: usize, now: TimestampUs) {
+    pub(crate) fn make_room_to_grow(&self, bytes: usize, now: TimestampUs) {
         self.evict_for(bytes, SHARDS_AT_ONCE, now);
     }
 

@@ -58,8 +58,11 @@ use crate::{
 };
 
 pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
-pub(crate) use events::{EventTable, KeyedEvent, Origin, bytes_of_empty_entry, without_columns};
-pub use events::{bytes_per_event, bytes_per_key};
+pub use events::WindowMemory;
+pub(crate) use events::{
+    EventTable, KeyedEvent, KeyedTree, Origin, OutdatedKey, Tidied, bytes_of_empty_entry, upcoming_lookups,
+    without_columns,
+};
 pub(crate) use hot_rows::{CachedRow, Floors, HotRows, Stamp};
 pub(crate) use id::TableId;
 pub(crate) use key_rows::{KEPT, KeyRows, Winner};
@@ -486,6 +489,28 @@ impl HotTable {
     ) {
         for some in events.chunks(ROWS_AT_ONCE) {
             let needs_room = table.write().offer(batch, some, origin);
+            if needs_room {
+                self.make_room_to_grow(0, now);
+            }
+            self.drop_copies_in_the_way();
+        }
+    }
+
+    /// Adds trees with all stored events of their keys to a table. Unlocks it regularly for lookups.
+    pub(crate) fn add_trees(
+        &self,
+        table: &EventTable,
+        trees: Vec<KeyedTree<'_>>,
+        origin: Origin,
+        now: TimestampUs,
+    ) {
+        let mut trees = trees.into_iter();
+        while trees.len() > 0 {
+            let (mut locked, mut needs_room) = (table.write(), false);
+            for tree in trees.by_ref().take(ROWS_AT_ONCE) {
+                needs_room |= locked.install(tree, origin);
+            }
+            drop(locked);
             if needs_room {
                 self.make_room_to_grow(0, now);
             }

@@ -175,12 +175,16 @@ impl RunKeys {
 
     /// Returns the rows of each of some keys in the run. The range of a missing key is empty.
     pub(crate) fn key_rows(&self, keys: &[KeyRef<'_>]) -> Vec<Range<u32>> {
-        let rows_at = |position: usize| {
-            let entries = self.rows_of(position);
-            let first = self.row_number(position, entries.start);
-            first..first + entries.len() as u32
-        };
-        keys.iter().map(|key| self.keys.find(*key).map_or(0..0, rows_at)).collect()
+        keys.iter()
+            .map(|key| self.keys.find(*key).map_or(0..0, |position| self.rows_in_run(position)))
+            .collect()
+    }
+
+    /// Returns the rows that the key at a position has in the run.
+    pub(crate) fn rows_in_run(&self, position: usize) -> Range<u32> {
+        let entries = self.rows_of(position);
+        let first = self.row_number(position, entries.start);
+        first..first + entries.len() as u32
     }
 
     /// Returns the row number of entry `index` in its run. `position` is the position of its key.

@@ -81,6 +81,22 @@ pub trait RowSource: Send + Sync {
         Ok(self.keys()?.key_rows(keys))
     }
 
+    /// Returns exactly the keys in a range of buckets, and the rows of each. A segment reads only its key index. Internal.
+    ///
+    /// # Errors
+    /// The run cannot be read.
+    #[doc(hidden)]
+    fn keys_with_rows(&self, buckets: Range<u16>) -> Result<(KeyTable, Vec<Range<u32>>)> {
+        let held = self.keys_in(buckets.clone())?;
+        let positions = held.keys().first_of_bucket(buckets.start)..held.keys().first_of_bucket(buckets.end);
+        let mut keys = KeyTable::with_capacity(positions.len());
+        positions
+            .clone()
+            .filter_map(|position| held.keys().get(position))
+            .try_for_each(|key| keys.push(key))?;
+        Ok((keys, positions.map(|position| held.rows_in_run(position)).collect()))
+    }
+
     /// Returns at least the wanted times of exactly some rows. The ranges must not be empty, and be in ascending order.
     ///
     /// # Errors

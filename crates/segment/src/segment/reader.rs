@@ -455,6 +455,14 @@ impl RowSource for Segment {
         }
     }
 
+    fn keys_with_rows(&self, buckets: Range<u16>) -> Result<(KeyTable, Vec<Range<u32>>)> {
+        let (keys, starts) = self.index.load_buckets(buckets)?;
+        if starts.last().is_some_and(|end| u64::from(*end) > self.info.rows) {
+            return Err(self.file.corrupt("its key index has more rows than the segment"));
+        }
+        Ok((keys, starts.array_windows().map(|[start, end]| *start..*end).collect()))
+    }
+
     fn row_times(&self, rows: &[Range<u32>], wanted: WantedTimes<'_>) -> Result<RowTimes> {
         match self.held_keys.get() {
             Some(held) => held.times().select(rows),

@@ -1,16 +1,20 @@
 //! Estimates the memory that lookups of a view of aggregates need, for its plan.
 
+use lineate_online::WindowMemory;
 use lineate_replica::Replica;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
-use lineate_types::{Aggregate, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Aggregate, DurationUs, HistoryId, TimestampUs, ViewDefinition};
 
 const MIB: f64 = 1024.0 * 1024.0;
+/// Large keys keep the events of this long.
+const DAY: DurationUs = DurationUs(86_400_000_000);
 
 /// Returns the lines about a view. There are none unless it has aggregates.
 pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u64) -> Vec<String> {
     let Some(aggregates) = view.aggregates() else { return Vec::new() };
     let Some(window) = aggregates.features.iter().map(Aggregate::horizon).max() else { return Vec::new() };
-    let per_event = lineate_online::bytes_per_event(aggregates);
+    let Some(memory) = WindowMemory::of(aggregates) else { return Vec::new() };
+    let WindowMemory { per_event, per_key, large_key, per_folded_event, .. } = memory;
     let events =
         events_since(replica, aggregates.events_history, replica.commands.now().saturating_sub(window));
     let bytes = events.saturating_mul(per_event as u64);
@@ -21,17 +25,44 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
         cache_bytes as f64 / MIB
     )];
     if aggregates.reach().is_none() {
-        let per_key = lineate_online::bytes_per_key(aggregates);
         lines.push(format!(
             "for `over: all`, they also need about {per_key} bytes for all older events of each key"
         ));
     }
+
+    // No key is large while the view has few events.
+    let keeper = memory
+        .unsummarized
+        .iter()
+        .filter_map(|position| view.features.get(*position).zip(aggregates.features.get(*position)));
+    let keeper = keeper.max_by_key(|(_, aggregate)| aggregate.horizon());
+    let folds_events = window > keeper.map_or(DAY, |(_, aggregate)| aggregate.horizon().max(DAY));
+    if events > large_key as u64 {
+        let large = format!("a key with more than {large_key} such events");
+        if folds_events {
+            lines.push(format!(
+                "{large} needs only about {per_folded_event} bytes for each that is older than a day"
+            ));
+        }
+        lines.extend(keeper.filter(|(_, aggregate)| aggregate.horizon() > DAY).map(
+            |(feature, aggregate)| {
+                format!(
+                    "`{}` has no summary, so even {large} keeps each one of the last {}",
+                    feature.name,
+                    aggregate.horizon()
+                )
+            },
+        ));
+    }
+
     if bytes > cache_bytes {
-        lines.push(
-            "warning: these events do not fit, so lookups of the keys that are left out read their windows from disk; raise \
+        let may_fit = folds_events && events.saturating_mul(per_folded_event as u64) <= cache_bytes;
+        let unless =
+            if may_fit && events > large_key as u64 { " unless most belong to such keys" } else { "" };
+        lines.push(format!(
+            "warning: these events do not fit{unless}, so lookups of the keys that are left out read their windows from disk; raise \
              `cache_bytes`, or shorten the longest window"
-                .to_owned(),
-        );
+        ));
     }
     lines
 }

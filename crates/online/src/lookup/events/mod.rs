@@ -1,23 +1,29 @@
 //! Moves events from runs and segments into the tables of aggregates, and computes the aggregates that the tables do not know.
 
-mod late;
-mod lifetimes;
+mod existing;
+mod loads;
+mod parts;
+mod reader;
 mod stored;
 
 use std::{ops::Range, time::Duration};
 
-use lineate_aggregate::tree::{EventBatch, EventRow};
+use lineate_aggregate::tree::{EventBatch, EventRow, Folding};
 use lineate_replica::Result;
 use lineate_segment::{
     Rank,
     matcher::Visibility,
-    run::{RowSource, RunKeys},
+    run::{KeyRef, RowSource, RunKeys},
 };
-use lineate_types::TimestampUs;
-use tokio::{task::yield_now, time::sleep};
+use lineate_types::{Bucket, TimestampUs};
+use tokio::{
+    task::{spawn_blocking, yield_now},
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
 
 use super::Online;
-use crate::table::{EventTable, KeyedEvent, Origin, without_columns};
+use crate::table::{EventTable, Tidied, upcoming_lookups, without_columns};
 
 /// The most events whose values are read at a time.
 const EVENTS_AT_ONCE: usize = 16_384;
@@ -29,69 +35,51 @@ const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
 const EXPIRY_PARTS: usize = 16;
 
 impl Online {
-    /// Drops expired events, also those of keys that get no more events. Never returns.
-    pub(super) async fn expire_events(&self) {
+    /// Drops or folds the events that lookups no longer need, also those of keys that get no more events, and reads the parts that the
+    /// bounds of windows are about to enter. Returns when the node stops.
+    pub(super) async fn tidy_events(&self, stop: &CancellationToken) {
         for part in (0..EXPIRY_PARTS).cycle() {
-            sleep(EXPIRY_PAUSE).await;
+            if stop.run_until_cancelled(sleep(EXPIRY_PAUSE)).await.is_none() {
+                return;
+            }
             for table in self.hot().event_tables() {
-                let shards = table.read().shards();
+                let (shards, mut outdated_keys) = (table.read().shards(), Vec::new());
                 for shard in (part..shards).step_by(EXPIRY_PARTS) {
-                    let now = self.present().at;
-                    table.write().expire(shard, now);
-                    yield_now().await;
+                    loop {
+                        let now = self.present().at;
+                        let Tidied { has_more, outdated } = table.write().tidy(shard, now);
+                        yield_now().await;
+                        if !has_more || stop.is_cancelled() {
+                            outdated_keys.extend(outdated);
+                            break;
+                        }
+                    }
+                }
+                if !outdated_keys.is_empty() {
+                    let (online, stop) = (self.clone(), stop.clone());
+                    drop(spawn_blocking(move || online.read_ahead(&table, &outdated_keys, &stop)).await);
                 }
             }
         }
     }
 
-    /// Offers the events of some keys of a source to a table, as far as it needs them.
-    pub(super) fn merge_events(
-        &self,
-        table: &EventTable,
-        source: &dyn RowSource,
-        keys: &RunKeys,
-        positions: impl Iterator<Item = usize>,
-        origin: Origin,
-    ) -> Result<()> {
-        let visibility = table.visibility(self.present().corrections);
-        let oldest = table.read().oldest_needed();
-        let withdrawn = table.withdrawn();
-        let at_once = (BYTES_AT_ONCE / source.row_bytes(&table.columns).max(1)).clamp(1, EVENTS_AT_ONCE);
-        let (mut rows, mut events) = (Vec::new(), Vec::new());
-        for position in positions {
-            let Some(key) = keys.keys().get(position).map(|key| key.bytes) else { continue };
-            let (hash, needed) = (self.hot().hash(key), rows_from(keys, position, oldest));
-            if needed.is_empty() || !table.read().takes(key, hash, origin) {
-                continue;
-            }
-            for index in needed.filter(|index| !withdrawn.has(keys.commit_time(*index))) {
-                let row = event_row(table, &visibility, rows.len(), keys.rank(index), keys.is_deleted(index));
-                events.push(KeyedEvent { key, hash, row });
-                rows.push(keys.row_number(position, index));
-                if rows.len() == at_once {
-                    self.offer_stored(table, source, &rows, &events, origin)?;
-                    rows.clear();
-                    events.clear();
-                }
+    /// Prepares the trees of some keys for the upcoming lookups.
+    fn read_ahead(&self, table: &EventTable, keys: &[Box<[u8]>], stop: &CancellationToken) {
+        for bytes in keys.iter().take_while(|_| !stop.is_cancelled()) {
+            let (key, now) = (KeyRef { bucket: Bucket::of_key(bytes), bytes }, self.present().at);
+            if let Err(error) = self.keep_trees(table, &[key], &(now..=*upcoming_lookups(now).end())) {
+                // A lookup that needs these parts reads them again, and reports it.
+                tracing::debug!(history = %table.read_history, %error, "failed to read the parts of a key ahead");
             }
         }
-        self.offer_stored(table, source, &rows, &events, origin)
     }
 
-    /// Reads the values of events, given with their rows in a source, and offers them.
-    fn offer_stored(
-        &self,
-        table: &EventTable,
-        source: &dyn RowSource,
-        rows: &[u32],
-        events: &[KeyedEvent<'_>],
-        origin: Origin,
-    ) -> Result<()> {
-        if rows.is_empty() {
-            return Ok(());
-        }
-        self.hot().add_events(table, &stored_batch(table, source, rows)?, events, origin, self.present().at);
-        Ok(())
+    /// How the trees of keys that are read now fold their events. They also fold those that were just committed.
+    fn folding_to_read(&self, table: &EventTable) -> Folding {
+        let now = self.present().at;
+        let mut folding = table.read().folding(upcoming_lookups(now));
+        folding.settled_by = folding.settled_by.max(now.0);
+        folding
     }
 }
 

@@ -4,17 +4,17 @@
 //! is in these runs or is offered by the apply thread. For keys that get no tree, and for the past, the aggregates are computed as for
 //! training sets.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use lineate_replica::{Error, Result, read::HistoryRuns};
 use lineate_segment::{
     matcher::{Spine, Visibility},
-    run::{KeyRef, RowSource, WantedTimes},
+    run::KeyRef,
     segment::SegmentInfo,
 };
 use lineate_types::{Bucket, EntityKey, TimestampUs, limits};
 
-use super::rows_from;
+use super::reader::{Room, TreeReader, by_key, find_rows};
 use crate::{
     lookup::{Online, RowCopies, Size, stored_rows::may_have, touched::keys_in},
     moment::Moment,
@@ -27,11 +27,6 @@ use crate::{
 const SORTED_LOCKED: usize = 4_096;
 /// The keys that get their trees at a time. Later ones may evict them.
 const KEPT_AT_ONCE: usize = 128;
-
-enum EventSource {
-    Run(Arc<dyn RowSource>),
-    Segment(SegmentInfo),
-}
 
 impl Online {
     /// Computes the aggregates of each key. The result has the same order.
@@ -54,7 +49,10 @@ impl Online {
         let mut found: RowCopies = vec![None; distinct.len()];
         if moment.is_now {
             for (keys, found) in distinct.chunks(KEPT_AT_ONCE).zip(found.chunks_mut(KEPT_AT_ONCE)) {
-                self.keep_and_find(table, keys, found, moment)?;
+                self.keep_trees(table, keys, &(moment.at..=moment.at))?;
+                for (key, row) in keys.iter().zip(found) {
+                    *row = table.find(key.bytes, self.hot().hash(key.bytes), moment.at, None);
+                }
             }
         }
         let mut others: Vec<_> = distinct.iter().zip(&mut found).filter(|(_, row)| row.is_none()).collect();
@@ -79,26 +77,19 @@ impl Online {
         wanted.iter().map(row).collect()
     }
 
-    /// Gives distinct keys in ascending order their trees, as far as they fit, and computes the aggregates of those that have one then.
-    fn keep_and_find(
+    /// Gives distinct keys in ascending order trees that answer some upcoming lookups, as far as they fit.
+    pub(super) fn keep_trees(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'_>],
-        found: &mut [Option<PackedRow>],
-        moment: &Moment,
+        upcoming: &RangeInclusive<TimestampUs>,
     ) -> Result<()> {
-        if table.folds() {
-            keys.iter().try_for_each(|key| self.renew_parts(table, *key, moment.at))?;
-        }
+        keys.iter().try_for_each(|key| self.renew_parts(table, *key, upcoming))?;
         let entry_bytes: usize = keys.iter().map(|key| bytes_of_empty_entry(key.bytes)).sum();
-        self.hot().make_room_for_entries(entry_bytes, moment.at);
+        self.hot().make_room_for_entries(entry_bytes, *upcoming.start());
         let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
         let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-        self.read_reserved(table, &reserved, moment)?;
-        for (key, row) in keys.iter().zip(found) {
-            *row = table.find(key.bytes, self.hot().hash(key.bytes), moment.at, None);
-        }
-        Ok(())
+        self.read_reserved(table, &reserved)
     }
 
     /// Gives those of some ascending keys that have a tree from before the change with a clock a new one.
@@ -110,41 +101,35 @@ impl Online {
         table: &EventTable,
         keys: &[KeyRef<'_>],
         change: u64,
-        moment: &Moment,
     ) -> Result<()> {
         let mut outcome = Ok(());
         for keys in keys.chunks(KEPT_AT_ONCE) {
             let reserve =
                 |key: &KeyRef<'_>| table.write().reserve_again(key.bytes, self.hot().hash(key.bytes), change);
             let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            outcome = outcome.and(self.read_reserved(table, &reserved, moment));
+            outcome = outcome.and(self.read_reserved(table, &reserved));
         }
         outcome
     }
 
     /// Keeps the events of some ascending keys, and ends their reservations.
-    pub(super) fn read_reserved(
-        &self,
-        table: &EventTable,
-        reserved: &[(KeyRef<'_>, u64)],
-        moment: &Moment,
-    ) -> Result<()> {
+    pub(super) fn read_reserved(&self, table: &EventTable, reserved: &[(KeyRef<'_>, u64)]) -> Result<()> {
         let Some((_, last)) = reserved.last() else { return Ok(()) };
         let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
-        let kept = match table.folds() {
-            true => self.fold_events(table, &keys, *last, moment.at),
-            false => self.keep_events(table, &keys, Origin::Read(*last), moment.at),
-        };
+        // One range of buckets at a time, so that only some of the segments are open.
+        let of_ranges = keys.chunk_by(|one, next| one.bucket.range() == next.bucket.range());
+        let unfit: Result<Vec<_>> =
+            of_ranges.map(|keys| self.read_keys(table, keys, Origin::Read(*last))).collect();
         for (key, reservation) in reserved {
-            let has_all = kept.as_ref().is_ok_and(|kept| kept.binary_search(key).is_ok());
+            let has_all = unfit.as_ref().is_ok_and(|unfit| !unfit.iter().flatten().any(|unfit| unfit == key));
             table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
         }
-        kept.map(drop)
+        unfit.map(drop)
     }
 
     /// Returns the runs and segments with all events of some ascending keys from an event time on, and the files that stand for some of
     /// the segments. A pin must protect them until they are open.
-    pub(super) fn event_sources(
+    fn event_sources(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'_>],
@@ -173,62 +158,39 @@ impl Online {
         Ok((runs, segments, files))
     }
 
-    /// Offers all events of those of some ascending keys that fit, and returns these keys.
-    fn keep_events<'k>(
+    /// Gives the table the trees of some ascending keys. Returns the keys that do not fit.
+    fn read_keys<'k>(
         &self,
         table: &EventTable,
         keys: &[KeyRef<'k>],
         origin: Origin,
-        now: TimestampUs,
     ) -> Result<Vec<KeyRef<'k>>> {
+        // The bounds of the folding only grow, so sources that are chosen before it have all that it needs.
         let oldest = table.read().oldest_needed();
-        let _pin = self.replica.blobs.pin();
-        let (runs, segments, files) = self.event_sources(table, keys, oldest)?;
+        let pin = self.replica.blobs.pin();
+        let (mut runs, segments, files) = self.event_sources(table, keys, oldest)?;
         let local = files.read(keys, |_| false);
-        let runs = runs.into_iter().chain(local.runs.iter().map(|run| Arc::new(run.clone()) as _));
-        // Each with the keys that are searched in it. Segments are opened one at a time.
-        let mut sources: Vec<_> = runs.map(|run| (EventSource::Run(run), keys.to_vec())).collect();
-        for info in segments {
-            let open = keys_in(&info, keys).1.iter().copied().filter(|key| !local.cover(*key, &info));
-            let open: Vec<_> = open.collect();
-            if !open.is_empty() {
-                sources.push((EventSource::Segment(info), open));
-            }
+        runs.extend(local.runs.iter().map(|run| Arc::new(run.clone()) as _));
+        let mut rows = Vec::new();
+        for (position, run) in runs.iter().enumerate() {
+            find_rows(run.as_ref(), position, keys, &mut rows)?;
         }
-        let open = |source: &EventSource| -> Result<Arc<dyn RowSource>> {
-            Ok(match source {
-                EventSource::Run(run) => run.clone(),
-                EventSource::Segment(info) => self.replica.blobs.open_segment(info)?,
-            })
-        };
-        let mut events = vec![0; keys.len()];
-        for (source, searched) in &mut sources {
-            let held = open(source)?.keys_for(searched, WantedTimes::All)?;
-            searched.retain(|key| {
-                let count = held.keys().find(*key).map_or(0, |at| rows_from(&held, at, oldest).len());
-                if let Some(events) = keys.binary_search(key).ok().and_then(|at| events.get_mut(at)) {
-                    *events += count;
-                }
-                count > 0
-            });
-        }
-        let (mut fitting, mut bytes) = (Vec::new(), 0);
-        for (key, events) in keys.iter().zip(events) {
-            if self.hot().make_room_for_events(bytes + table.bytes_of(events), now) {
-                bytes += table.bytes_of(events);
-                fitting.push(*key);
-            }
-        }
-        for (source, mut searched) in sources {
-            searched.retain(|key| fitting.binary_search(key).is_ok());
+
+        // A segment is only opened for the keys that no row file has.
+        for info in &segments {
+            let searched = keys_in(info, keys).1.iter().copied().filter(|key| !local.cover(*key, info));
+            let (searched, found_before): (Vec<_>, _) = (searched.collect(), rows.len());
             if !searched.is_empty() {
-                let source = open(&source)?;
-                let held = source.keys_for(&searched, WantedTimes::All)?;
-                let positions = searched.iter().filter_map(|key| held.keys().find(*key));
-                self.merge_events(table, source.as_ref(), &held, positions, origin)?;
+                let segment = self.replica.blobs.open_segment(info)?;
+                find_rows(segment.as_ref(), runs.len(), &searched, &mut rows)?;
+                if rows.len() > found_before {
+                    runs.push(segment);
+                }
             }
         }
-        Ok(fitting)
+        drop(pin);
+        let reader = TreeReader::new(self, table, &runs, self.folding_to_read(table));
+        reader.read_trees(&by_key(&mut rows).collect::<Vec<_>>(), origin, Room::Made)
     }
 }
 

@@ -292,7 +292,7 @@ impl Online {
         let (withdrawn, oldest) = match table {
             Table::Rows(history) => (history.withdrawn(), TimestampUs::MIN),
             // With `over: all`, a file would be a second copy of all events.
-            Table::Events(table) if lacks_keys && !table.folds() => {
+            Table::Events(table) if lacks_keys && !table.has_lifetime() => {
                 (Withdrawals::default(), table.read().oldest_needed())
             }
             Table::Events(_) => return None,

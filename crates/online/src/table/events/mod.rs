@@ -1,12 +1,16 @@
 //! The table of a view of aggregates: for each key, a tree of its events within the longest window. If a window has no start, the tree
-//! also has a summary of all older events.
+//! also has a summary of all older events. A large key has summaries for most of its windows, too.
 //!
 //! It is named by the history of the view, which has no rows, and is fed from the history of the events or of their copy. It shares the
 //! budget and the rules of [coverage](super::coverage) with the tables of rows. Values and filters are computed outside its lock.
 
+mod entry;
 mod trees;
 
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
+use std::{
+    env,
+    sync::{Arc, RwLockReadGuard, RwLockWriteGuard},
+};
 
 use arrow::{
     array::{ArrayRef, RecordBatch, RecordBatchOptions, new_null_array},
@@ -14,7 +18,7 @@ use arrow::{
 };
 use lineate_aggregate::{
     Windows,
-    tree::{EventBatch, EventRow, EventTree, Shape, Value},
+    tree::{EventBatch, EventRow, EventTree, PartSizes, Shape, Value},
 };
 use lineate_replica::{Result, expressions::CompileExpression, read::EventPlan};
 use lineate_segment::{Rank, matcher::Visibility, versions::RowOrder};
@@ -23,15 +27,17 @@ use lineate_types::{
     Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
+pub(crate) use self::entry::bytes_of_empty_entry;
 use self::trees::EventTrees;
-pub(crate) use self::trees::bytes_of_empty_entry;
 use super::{TableId, budget::Budget, coverage::Untouched, lock::TableLock};
 use crate::row::{PackedRow, RowHeader, RowLayout};
 
-pub(crate) use trees::Origin;
+pub(crate) use trees::{Origin, OutdatedKey, Tidied, upcoming_lookups};
 
 /// The most events whose values a lookup counts one by one. It holds the lock, so the apply thread waits, and other lookups wait behind it.
 const COUNTED_LOCKED: u64 = 65_536;
+/// Tests set this variable, so that keys with a few events have parts.
+const TINY_PARTS: &str = "LINEATE_TEST_TINY_PARTS";
 
 /// The table of one version of a view of aggregates. Clones share the trees.
 #[derive(Clone)]
@@ -73,21 +79,42 @@ pub(crate) struct KeyedEvent<'k> {
     pub(crate) row: EventRow,
 }
 
-/// The memory that lookups need for each event within the longest window of some aggregates. This is an estimate. It is zero if the
-/// aggregates are invalid.
-pub fn bytes_per_event(aggregates: &Aggregates) -> usize {
-    likely_shape(aggregates).map_or(0, |shape| shape.bytes_per_event())
+/// A tree that was built outside the table, with its key.
+pub(crate) struct KeyedTree<'k> {
+    pub(crate) key: &'k [u8],
+    pub(crate) hash: u64,
+    pub(crate) tree: EventTree,
 }
 
-/// Like [`bytes_per_event`], for all older events of a key. It is zero unless a window has no start. Internal.
+/// Estimates of the memory that lookups of some aggregates need. Internal.
 #[doc(hidden)]
-pub fn bytes_per_key(aggregates: &Aggregates) -> usize {
-    likely_shape(aggregates).map_or(0, |shape| shape.bytes_per_fold())
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WindowMemory {
+    /// For each event within the longest window.
+    pub per_event: usize,
+    /// For all older events of a key. It is zero unless a window has no start.
+    pub per_key: usize,
+    /// A key with more events than this in its windows keeps only summaries of most of them.
+    pub large_key: usize,
+    /// For each of those events.
+    pub per_folded_event: usize,
+    /// The positions of the aggregates that need each event of their windows even then.
+    pub unsummarized: Vec<usize>,
 }
 
-fn likely_shape(aggregates: &Aggregates) -> Option<Shape> {
-    let windows = Windows::new(&aggregates.features).ok()?;
-    Some(Shape::new(&windows.with_tie_breakers(&[], &aggregates.features), None))
+impl WindowMemory {
+    /// `None` if the aggregates are invalid.
+    pub fn of(aggregates: &Aggregates) -> Option<Self> {
+        let windows = Windows::new(&aggregates.features).ok()?;
+        let shape = Shape::new(&windows.with_tie_breakers(&[], &aggregates.features), None);
+        Some(Self {
+            per_event: shape.bytes_per_event(),
+            per_key: shape.bytes_per_fold(),
+            large_key: shape.part_sizes().large_key,
+            per_folded_event: shape.bytes_per_folded_event(),
+            unsummarized: shape.unsummarized(),
+        })
+    }
 }
 
 impl EventTable {
@@ -104,7 +131,9 @@ impl EventTable {
         let events = view.aggregates().and_then(|aggregates| catalog.view_by_id(aggregates.events));
         let has_created_time = events.is_some_and(|events| events.created_time.is_some());
         let shape = if has_created_time { Shape::new } else { Shape::without_created_times };
-        let shape = Arc::new(shape(plan.windows(), plan.id_columns().map(AsRef::as_ref)));
+        let sizes = if env::var_os(TINY_PARTS).is_some() { PartSizes::TINY } else { PartSizes::USUAL };
+        let shape =
+            Arc::new(shape(plan.windows(), plan.id_columns().map(AsRef::as_ref)).with_part_sizes(sizes));
         let ids = plan.id_columns().into_iter().flat_map(|ids| ids.fields());
         let other_ids = ids.filter(|id| plan.columns().column_with_name(id.name()).is_none());
         let columns: Vec<FieldRef> = plan.columns().fields().iter().chain(other_ids).cloned().collect();
@@ -209,7 +238,7 @@ impl EventTable {
     }
 
     /// Whether a window has no start, so that trees fold their old events.
-    pub(crate) fn folds(&self) -> bool {
+    pub(crate) fn has_lifetime(&self) -> bool {
         self.plan.windows().has_lifetime()
     }
 
@@ -251,7 +280,7 @@ impl EventTable {
         if tree.uncounted_events(&self.selection.shape, at) > COUNTED_LOCKED {
             return None;
         }
-        // After a failure, the events are read from the history, which reports the error if it recurs.
+        // After a failure, outdated parts are read again, or else all events. That reports the error if it recurs.
         tree.read(&self.selection.shape, at, |feature, value| row.set(feature, value)).ok()?;
         drop(trees);
         for feature in &self.selection.omitted {

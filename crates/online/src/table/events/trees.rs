@@ -2,24 +2,27 @@
 //!
 //! Invariant: a loaded entry that is covered has all events from [`EventTrees::oldest_needed`] on.
 //!
-//! If a window has no start, trees fold their old events instead of dropping them. A row behind the fold may repeat or correct one of
-//! these, so it makes its entry stale, or outdates one part of a large fold.
+//! If a window has no start, trees fold their old events instead of dropping them, and large keys fold most of their events. A row behind
+//! a fold may repeat or correct one of these, so it makes its entry stale, or outdates one part of a large fold.
 //! Therefore folding is right at any moment, even if rows are still to come.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, atomic::Ordering},
 };
 
 use hashbrown::HashTable;
 use lineate_aggregate::{
     Windows,
-    tree::{EventBatch, EventTree, OutdatedPart, Shape},
+    tree::{EventBatch, EventTree, Folding, OutdatedPart, Shape},
 };
 use lineate_state::rows::History;
 use lineate_types::{BucketRanges, DurationUs, TimestampUs};
 
-use super::KeyedEvent;
+use super::{
+    KeyedEvent, KeyedTree,
+    entry::{Entry, State},
+};
 use crate::table::{
     budget::{Budget, Share},
     change::KeepFiles,
@@ -34,7 +37,7 @@ pub(crate) struct EventTrees {
     /// The slot of each at which eviction continues.
     hands: Box<[usize]>,
     shape: Arc<Shape>,
-    /// How long lookups need single events.
+    /// How far back the windows with a start reach.
     horizon: DurationUs,
     /// Whether older events are folded.
     folds: bool,
@@ -44,34 +47,28 @@ pub(crate) struct EventTrees {
     budget: Share,
 }
 
-struct Entry {
-    key: Box<[u8]>,
-    hash: u64,
-    /// Whether it was found since the last sweep.
-    is_used: AtomicBool,
-    /// How many sweeps in a row have spared it, although it was not found.
-    spared: u8,
-    state: State,
-    /// The reservation with which its events were read; 0 if they were only offered.
-    since: u64,
-    tree: EventTree,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// The events of the key are being read.
-    Reading,
-    /// The tree has all events of the key.
-    Loaded,
-    /// The tree is empty, and the next lookup reads the key. Without the entry, a table that has all keys would say that it has no events.
-    Stale,
-}
-
 /// Tells whether a key still has the same entry, and nothing but writes has changed the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EntryStamp {
     since: u64,
     changes: u64,
+}
+
+/// What must be read again of a key before some lookups.
+pub(crate) struct OutdatedKey {
+    pub(crate) stamp: EntryStamp,
+    pub(crate) folding: Folding,
+    /// In the order of their times. `None` if it is quicker to read the whole key.
+    pub(crate) parts: Option<Vec<OutdatedPart>>,
+}
+
+/// What is left to do after a hash table was tidied.
+#[derive(Default)]
+pub(crate) struct Tidied {
+    /// Whether a tree has more rows to fold.
+    pub(crate) has_more: bool,
+    /// The keys with parts that the upcoming lookups need to be read.
+    pub(crate) outdated: Vec<Box<[u8]>>,
 }
 
 /// Where offered events come from.
@@ -85,12 +82,15 @@ pub(crate) enum Origin {
     Read(u64),
 }
 
-/// The approximate memory of an entry without its key and its events, including empty slots in the table.
-const ENTRY_BYTES: usize = size_of::<Entry>() * 3 / 2;
-/// Entries of at least this size take long to read again, so eviction spares them for longer.
-const LARGE_BYTES: usize = 64 * 1024;
 /// How long events are kept after they left the longest window, for lookups whose read point lags.
 const MARGIN: DurationUs = DurationUs(10_000_000);
+/// How long before a bound enters a part its rows are read. Each hash table is tidied several times meanwhile.
+const AHEAD: DurationUs = DurationUs(60_000_000);
+
+/// The times of the lookups that trees are prepared for at some moment.
+pub(crate) fn upcoming_lookups(now: TimestampUs) -> RangeInclusive<TimestampUs> {
+    now.saturating_sub(MARGIN)..=now.saturating_add(AHEAD)
+}
 
 impl EventTrees {
     pub(super) fn new(shards: usize, shape: Arc<Shape>, windows: &Windows, budget: Arc<Budget>) -> Self {
@@ -135,10 +135,14 @@ impl EventTrees {
         self.answers_from.saturating_sub(self.horizon)
     }
 
-    /// Whether a key has a tree that can take rows from an event time on.
-    pub(crate) fn can_extend(&self, key: &[u8], hash: u64, from: TimestampUs) -> bool {
-        self.entry(key, hash)
-            .is_some_and(|entry| entry.state == State::Loaded && !entry.tree.is_behind_fold(from))
+    /// How trees fold their events, so that they answer some upcoming lookups.
+    pub(crate) fn folding(&self, upcoming: RangeInclusive<TimestampUs>) -> Folding {
+        Folding::new(&self.shape, self.answers_from, upcoming)
+    }
+
+    /// The tree of a key, unless it is being read or stale.
+    pub(crate) fn loaded(&self, key: &[u8], hash: u64) -> Option<&EventTree> {
+        self.entry(key, hash).filter(|entry| entry.state == State::Loaded).map(|entry| &entry.tree)
     }
 
     /// Returns the events of a key for a lookup at a time: `empty` if it has none, and `None` if they are unknown.
@@ -159,56 +163,50 @@ impl EventTrees {
         if !entry.is_used.load(Ordering::Relaxed) {
             entry.is_used.store(true, Ordering::Relaxed);
         }
-        let can_answer =
-            entry.state == State::Loaded && at >= entry.tree.answers_from() && !entry.tree.is_outdated(at);
+        let can_answer = entry.state == State::Loaded && at >= entry.tree.answers_from();
         (can_answer && self.coverage.is_covered(entry.since, at, untouched, || key)).then_some(&entry.tree)
     }
 
-    /// Whether a key has a tree that only loses a part by a row behind its fold.
-    pub(crate) fn has_parts(&self, key: &[u8], hash: u64) -> bool {
-        self.entry(key, hash).is_some_and(|entry| entry.state == State::Loaded && entry.tree.has_parts())
-    }
-
-    /// How many parts of the fold of a key lack a row that a lookup can ever see.
-    pub(crate) fn count_outdated_parts(&self, key: &[u8], hash: u64) -> usize {
-        let last_lookup = TimestampUs(i64::MAX - 1);
-        self.entry(key, hash).map_or(0, |entry| entry.tree.outdated_parts(last_lookup).len())
-    }
-
-    /// Returns the tree of a key if it has outdated parts at a time, and has followed all changes.
+    /// Returns the parts of a key that some upcoming lookups cannot use, if it has any and has followed all changes.
     pub(crate) fn outdated(
         &self,
         key: &[u8],
         hash: u64,
-        at: TimestampUs,
-    ) -> Option<(EntryStamp, &EventTree)> {
-        let entry = self.entry(key, hash)?;
+        upcoming: &RangeInclusive<TimestampUs>,
+    ) -> Option<OutdatedKey> {
+        let (entry, at) = (self.entry(key, hash)?, *upcoming.start());
         let is_wanted = entry.state == State::Loaded
-            && entry.tree.is_outdated(at)
+            && entry.tree.has_parts()
+            && at >= self.answers_from
             && self.coverage.is_covered(entry.since, at, None, || key);
+        let mut folding = is_wanted.then(|| self.folding(upcoming.clone()))?;
+        // Rows that the other parts have summarized need not wait in these.
+        folding.settled_by = folding.settled_by.max(entry.tree.answers_from().0);
+        let parts = Some(entry.tree.outdated_parts(&folding)).filter(|parts| !parts.is_empty())?;
         let stamp = EntryStamp { since: entry.since, changes: self.coverage.changes() };
-        is_wanted.then_some((stamp, &entry.tree))
+        Some(OutdatedKey { stamp, folding, parts: (!entry.tree.is_mostly_outdated()).then_some(parts) })
     }
 
-    /// Replaces a part by its rows, which were read after the stamp was taken. Without them, the entry becomes stale.
+    /// Replaces a part by the fold of its rows, which were read after the stamp was taken.
     pub(crate) fn replace_part(
         &mut self,
         key: &[u8],
         hash: u64,
         stamp: EntryStamp,
         part: &OutdatedPart,
-        folded: Option<EventTree>,
+        folded: EventTree,
     ) {
-        let changes = self.coverage.changes();
-        let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
-        let Some(entry) = found.filter(|entry| entry.since == stamp.since && changes == stamp.changes) else {
-            return;
-        };
-        let before = entry.bytes();
-        if let Some(folded) = folded {
+        if let Some(entry) = stamped(&mut self.shards, &self.coverage, key, hash, stamp) {
+            let before = entry.bytes();
             entry.tree.replace_part(&self.shape, part, folded);
             self.budget.resize(before, entry.bytes());
-        } else {
+        }
+    }
+
+    /// Makes an entry stale, so that its key is read anew.
+    pub(crate) fn drop_tree(&mut self, key: &[u8], hash: u64, stamp: EntryStamp) {
+        let entry = stamped(&mut self.shards, &self.coverage, key, hash, stamp);
+        if let Some(entry) = entry.filter(|entry| entry.state == State::Loaded) {
             entry.make_stale(&mut self.budget);
         }
     }
@@ -243,9 +241,47 @@ impl EventTrees {
                 self.coverage.lacks_keys();
                 continue;
             }
-            needs_room |= self.add(batch, event);
+            needs_room |= self.grow(event.key, event.hash, |tree, shape| {
+                let keeps_fold = !tree.is_behind_fold(event.row.rank.event_time) || tree.has_parts();
+                tree.offer(shape, batch, event.row);
+                keeps_fold
+            });
         }
         needs_room
+    }
+
+    /// Gives a key the tree of all its stored events, which then also gets those that were written meanwhile. Returns whether others must
+    /// make room for it.
+    pub(in crate::table) fn install(
+        &mut self,
+        KeyedTree { key, hash, mut tree }: KeyedTree<'_>,
+        origin: Origin,
+    ) -> bool {
+        if tree.is_empty() || !self.takes(key, hash, origin) {
+            return false;
+        }
+        if self.entry(key, hash).is_none() && !self.insert(Entry::new(key, hash, State::Loaded, 0)) {
+            self.coverage.lacks_keys();
+            return false;
+        }
+        self.grow(key, hash, |written, shape| {
+            let has_all = tree.absorb(shape, written);
+            *written = tree;
+            has_all
+        })
+    }
+
+    /// Notes that the events of a key do not fit, if the table would have taken them.
+    pub(crate) fn leave_out(&mut self, key: &[u8], hash: u64, origin: Origin) {
+        if !self.takes(key, hash, origin) {
+            return;
+        }
+        if let Ok(occupied) =
+            shard_of(&mut self.shards, hash).find_entry(hash, |entry| entry.is_of(key, hash))
+        {
+            self.budget.remove_entries(1, occupied.remove().0.bytes());
+        }
+        self.coverage.lacks_keys();
     }
 
     /// Prepares to add a key whose events are about to be read. Events that are written from here on reach its entry. Returns `None`
@@ -288,25 +324,6 @@ impl EventTrees {
         Some(entry.since)
     }
 
-    /// Folds the old events of a key that is being read, whose rows before an event time were all offered. The tree then only answers
-    /// from `settled_by` on, at the latest.
-    pub(crate) fn fold(
-        &mut self,
-        key: &[u8],
-        hash: u64,
-        reservation: u64,
-        before: TimestampUs,
-        settled_by: TimestampUs,
-    ) {
-        let before = before.min(self.oldest_single());
-        let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
-        if let Some(entry) = found.filter(|entry| entry.is_read_by(reservation)) {
-            let bytes = entry.bytes();
-            entry.tree.fold(&self.shape, before, settled_by);
-            self.budget.resize(bytes, entry.bytes());
-        }
-    }
-
     /// Ends a reservation. If not all events were offered, its entry is removed. The entry may have been evicted meanwhile.
     pub(crate) fn release(&mut self, key: &[u8], hash: u64, reservation: u64, has_all: bool) {
         let found = shard_of(&mut self.shards, hash).find_entry(hash, |entry| entry.is_of(key, hash));
@@ -323,20 +340,24 @@ impl EventTrees {
     }
 
     /// Drops or folds the events of a hash table that no lookup needs at `now`, and drops the keys that have no others.
-    pub(crate) fn expire(&mut self, shard: usize, now: TimestampUs) {
+    pub(crate) fn tidy(&mut self, shard: usize, now: TimestampUs) -> Tidied {
         self.answers_from = self.answers_from.max(now.saturating_sub(MARGIN));
-        let (oldest, settled_by, folds) = (self.oldest_single(), self.answers_from, self.folds);
+        let (folding, mut tidied) = (self.folding(upcoming_lookups(now)), Tidied::default());
+        let (oldest, is_new) = (self.oldest_needed(), self.coverage.is_new());
         // Until then, only an entry tells that its key had events before they were withdrawn.
         let keeps_empty = self.answers_from < self.coverage.withdrawn().since;
         let Self { shards, shape, coverage, budget, .. } = self;
-        let Some(shard) = shards.get_mut(shard) else { return };
+        let Some(shard) = shards.get_mut(shard) else { return tidied };
         shard.retain(|entry| {
             let before = entry.bytes();
-            match (folds, entry.state) {
-                (false, _) => entry.tree.expire(shape, oldest),
-                (true, State::Loaded) => entry.tree.fold(shape, oldest, settled_by),
-                // Its reader knows which rows are still to come.
-                (true, _) => {}
+            // A tree that waits for its stored events must not fold, since they could not be merged with it.
+            if entry.state == State::Loaded && !(is_new && entry.since == 0 && !entry.tree.has_parts()) {
+                tidied.has_more |= entry.tree.tidy(shape, &folding);
+            } else {
+                entry.tree.expire(shape, oldest);
+            }
+            if !entry.tree.outdated_parts(&folding).is_empty() {
+                tidied.outdated.push(entry.key.clone());
             }
             budget.resize(before, entry.bytes());
             // In a table that lacks keys, only an entry tells that its key has no events.
@@ -347,6 +368,7 @@ impl EventTrees {
             }
             is_kept
         });
+        tidied
     }
 
     /// Evicts entries of a shard that were not found lately, until `wanted` bytes are free. Returns whether its hand has reached the end.
@@ -357,8 +379,7 @@ impl EventTrees {
         let evicts = |entry: &mut Entry| {
             let is_used = std::mem::take(entry.is_used.get_mut());
             entry.spared = if is_used { 0 } else { entry.spared + 1 };
-            let rounds =
-                if entry.bytes() >= LARGE_BYTES || entry.state == State::Reading { SPARED_ROUNDS } else { 0 };
+            let rounds = if entry.is_costly() || entry.state == State::Reading { SPARED_ROUNDS } else { 0 };
             (entry.spared > rounds).then(|| entry.bytes())
         };
         let swept = sweep(shard, hand, wanted, evicts, |entry| entry.hash);
@@ -423,23 +444,23 @@ impl EventTrees {
         has_room
     }
 
-    /// Adds an event to the entry of its key. If memory is short, others make room for an entry that is looked up or large, which the
-    /// result says. Any other one is evicted.
-    fn add(&mut self, batch: &EventBatch, event: &KeyedEvent<'_>) -> bool {
-        let KeyedEvent { key, hash, row } = *event;
+    /// Adds to the tree of a key. If `add` returns false, the tree lacks events, and the entry becomes stale.
+    ///
+    /// If memory is short, others make room for an entry that is looked up or costly, which the result says. Any other one is evicted.
+    #[inline]
+    fn grow(&mut self, key: &[u8], hash: u64, add: impl FnOnce(&mut EventTree, &Shape) -> bool) -> bool {
         let found = shard_of(&mut self.shards, hash).find_entry(hash, |entry| entry.is_of(key, hash));
         let Ok(mut occupied) = found else { return false };
         let entry = occupied.get_mut();
         let before = entry.bytes();
-        let loses_fold = entry.tree.is_behind_fold(row.rank.event_time) && !entry.tree.has_parts();
-        if entry.state == State::Stale || loses_fold {
+        let has_all = entry.state != State::Stale && add(&mut entry.tree, &self.shape);
+        let bytes = entry.bytes();
+        self.budget.resize(before, bytes);
+        if !has_all {
             entry.make_stale(&mut self.budget);
             return false;
         }
-        entry.tree.offer(&self.shape, batch, row);
-        let bytes = entry.bytes();
-        self.budget.resize(before, bytes);
-        let is_wanted = *entry.is_used.get_mut() || entry.since > 0 || bytes >= LARGE_BYTES;
+        let is_wanted = *entry.is_used.get_mut() || entry.since > 0 || entry.is_costly();
         let fits = if is_wanted { !self.budget.is_exceeded() } else { self.budget.missing(0) == 0 };
         if fits && bytes <= self.budget.largest_tree() {
             return is_wanted;
@@ -455,37 +476,16 @@ impl EventTrees {
     }
 }
 
-impl Entry {
-    fn new(key: &[u8], hash: u64, state: State, since: u64) -> Self {
-        let is_used = AtomicBool::new(state == State::Reading);
-        Self { key: key.into(), hash, is_used, spared: 0, state, since, tree: EventTree::default() }
-    }
-
-    fn make_stale(&mut self, budget: &mut Share) {
-        let before = self.bytes();
-        self.state = State::Stale;
-        let tree = std::mem::take(&mut self.tree);
-        budget.resize(before, self.bytes());
-        budget.free(tree, before);
-    }
-
-    /// Whether it waits for the events that were read after a reservation.
-    fn is_read_by(&self, reservation: u64) -> bool {
-        self.state == State::Reading && self.since <= reservation
-    }
-
-    fn is_of(&self, key: &[u8], hash: u64) -> bool {
-        self.hash == hash && *self.key == *key
-    }
-
-    fn bytes(&self) -> usize {
-        ENTRY_BYTES + self.key.len() + self.tree.bytes()
-    }
-}
-
-/// The memory of the entry of a key whose events are still to be read.
-pub(crate) fn bytes_of_empty_entry(key: &[u8]) -> usize {
-    ENTRY_BYTES + key.len() + EventTree::default().bytes()
+/// The entry of a key, if it is still the one that has a stamp.
+fn stamped<'s>(
+    shards: &'s mut [HashTable<Entry>],
+    coverage: &Coverage,
+    key: &[u8],
+    hash: u64,
+    stamp: EntryStamp,
+) -> Option<&'s mut Entry> {
+    let found = shard_of(shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
+    found.filter(|entry| entry.since == stamp.since && coverage.changes() == stamp.changes)
 }
 
 fn shard_of(shards: &mut [HashTable<Entry>], hash: u64) -> &mut HashTable<Entry> {
@@ -503,7 +503,7 @@ mod tests {
     use std::slice;
 
     use arrow::array::{ArrayRef, BooleanArray};
-    use lineate_aggregate::tree::{EventRow, Value};
+    use lineate_aggregate::tree::{EventRow, TreeBuilder, Value};
     use lineate_segment::Rank;
     use lineate_types::{Aggregate, AggregateFunction};
 
@@ -553,20 +553,22 @@ mod tests {
         trees.coverage.finish(|_| true, now);
         for day in [1, 2] {
             trees.offer(&batch, &[event_at(TimestampUs(day * DAY))], Origin::Write);
-            trees.expire(0, now);
+            trees.tidy(0, now);
         }
         assert!(matches!(count(&trees), Some(Value::Int64(2))));
         assert_eq!(trees.reserve(b"card", 1), None);
 
         trees.offer(&batch, &[event_at(TimestampUs(2 * DAY))], Origin::Write);
-        trees.expire(0, now);
+        trees.tidy(0, now);
         assert!(count(&trees).is_none() && trees.coverage.is_complete());
 
         // A write that overtakes the reader must not be lost either.
         let reservation = trees.reserve(b"card", 1).expect("it is stale");
-        trees.offer(&batch, &[event_at(TimestampUs(2 * DAY))], Origin::Read(reservation));
-        trees.fold(b"card", 1, reservation, TimestampUs::MAX, now);
+        let shape = trees.shape.clone();
+        let mut builder = TreeBuilder::new(&shape, trees.folding(upcoming_lookups(now)));
+        builder.push(&batch, event_at(TimestampUs(2 * DAY)).row);
         trees.offer(&batch, &[event_at(TimestampUs(DAY))], Origin::Write);
+        trees.install(KeyedTree { key: b"card", hash: 1, tree: builder.finish() }, Origin::Read(reservation));
         trees.release(b"card", 1, reservation, true);
         assert!(count(&trees).is_none());
     }

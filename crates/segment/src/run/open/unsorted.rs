@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Rank, Result,
-    run::{SortedRun, batches::RowBatches, group::KeyGroups, sorted::RunBuilder},
+    run::{KeyRef, SortedRun, batches::RowBatches, group::KeyGroups, sorted::RunBuilder},
 };
 
 /// A snapshot of the rows of an open run ([`OpenRun::unsorted`](super::OpenRun::unsorted)).
@@ -86,6 +86,27 @@ impl UnsortedRun {
             for row in rows {
                 builder.row(&self.rank(*row), self.is_deleted(*row), *row);
             }
+        }
+        builder.finish(Arc::new(self.batches.clone()))
+    }
+
+    /// Sorts the rows of one key whose event times are wanted. Internal.
+    ///
+    /// # Errors
+    /// The key has more than `u32::MAX` bytes.
+    #[doc(hidden)]
+    pub fn sort_key(&self, key: KeyRef<'_>, is_wanted: impl Fn(TimestampUs) -> bool) -> Result<SortedRun> {
+        let is_of_key =
+            |row: &UnsortedRow| is_wanted(row.event_time) && self.keys.bytes_of(row.key) == key.bytes;
+        let mut rows: Vec<u32> =
+            (0..).zip(self.rows.iter()).filter(|(_, row)| is_of_key(row)).map(|(number, _)| number).collect();
+        rows.sort_by_key(|row| self.rank(*row));
+        let mut builder = RunBuilder::with_capacity(rows.len());
+        if !rows.is_empty() {
+            builder.key(key)?;
+        }
+        for row in rows {
+            builder.row(&self.rank(row), self.is_deleted(row), row);
         }
         builder.finish(Arc::new(self.batches.clone()))
     }

@@ -385,6 +385,48 @@ async fn the_memory_for_lifetimes_does_not_grow_with_the_events() {
     bank.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_key_stays_exact_in_a_small_cache_while_time_passes() {
+    const DAYS: &[(&str, i64)] = &[("2d", 2 * DAY), ("30d", 30 * DAY)];
+    const DAY: i64 = 24 * 60 * MINUTE;
+    const FEATURES: &[Feature] = &[
+        Feature { over: DAYS, ..feature("spent", "sum", "amount") },
+        Feature { over: DAYS, ..feature("most", "max", "amount") },
+        Feature { over: DAYS, argument: 3, ..feature("recent", "last_k", "amount") },
+    ];
+    let setup = Setup { seed: 0, identity: Identity::Id, has_created_time: true, cache_bytes: 400_000 };
+    let mut bank = Bank::open(setup, FEATURES).await;
+    let old = |id: u64| Row {
+        time: START - 4 * id.cast_signed() * MINUTE,
+        amount: Some(id as f64),
+        ..payment(0, id)
+    };
+    // The times of the two loads interleave. As rows, the events of the two keys would take three times the cache.
+    for load in 0..2_u64 {
+        bank.pay((1..12_000_u64).filter(|id| id % 2 == load).map(old).collect(), true).await;
+    }
+    bank.fill().await;
+    let keys = keys_of(0..2);
+    bank.check_lookup(&keys, None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert_eq!((stats.misses, stats.evictions), (0, 0), "{stats:?}");
+
+    // A repetition, a correction and a deletion in the middle of the windows. Then their bounds move to other parts.
+    let (corrected, deleted) =
+        (Row { amount: Some(1e9), ..old(5_001) }, Row { deleted: true, ..old(10_000) });
+    bank.pay(vec![old(3_000), corrected, deleted], false).await;
+    for _ in 0..3 {
+        bank.check_lookup(&keys, None).await;
+        bank.pass(DAY + 7 * MINUTE);
+    }
+    let before = bank.node().lookups().cache_stats();
+    bank.check_lookup(&keys, None).await;
+    bank.check_lookup(&keys, None).await;
+    let stats = bank.node().lookups().cache_stats();
+    assert!(stats.misses <= before.misses + 2 && stats.evictions == 0, "{stats:?}");
+    bank.stop().await;
+}
+
 /// A payment a minute before the start, with a card at the merchant of the same number.
 fn payment(key: u64, id: u64) -> Row {
     let (time, merchant) = (START - MINUTE, Some(key.cast_signed()));

@@ -1,0 +1,119 @@
+"""Large keys, whose windows are answered from the summaries of parts: lookups equal a count in Python."""
+
+import bisect
+import datetime
+import os
+import random
+import signal
+import time
+
+import lineate
+import pyarrow as pa
+import pytest
+from program import running_cluster, serving
+from test_cluster_values import Cluster, connected
+from test_derived_views import eventually
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+DAY_US, SECOND_US = 86_400_000_000, 1_000_000
+WINDOW_DAYS = (2, 30)
+DEFINITIONS = """entities: [{name: shop, keys: [{name: shop, type: int64}]}]
+views:
+- {name: sales, entity: shop, event_time: ts, identity: [id],
+   features: [{name: id, type: int64}, {name: cents, type: int64}]}
+- {name: stats, entity: shop, events: sales, aggregates: [%s]}
+services: [{name: s, features: ["stats.*"]}]
+"""
+SUMMARIZED = "{name: n, count: '*', over: [2d, 30d]}, {name: took, sum: cents, over: [2d, 30d]}"
+EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
+
+
+class Sales:
+    """The events of one shop by their times, which are also their ids."""
+
+    def __init__(self):
+        self.cents = {}
+        self.random = random.Random(1)
+
+    def draw(self, times_us):
+        """New events or corrections at some times, as a table."""
+        drawn = {time_us: self.random.randrange(10_000) for time_us in times_us}
+        self.cents |= drawn
+        times = pa.array(drawn, pa.timestamp("us", "UTC"))
+        return pa.table({"shop": [1] * len(drawn), "ts": times, "id": list(drawn), "cents": list(drawn.values())})
+
+    def around_the_bounds(self, each_day):
+        """So many events around the start of each window that it crosses a part every few seconds."""
+        now_us = time.time_ns() // 1000
+        starts = [now_us - days * DAY_US for days in WINDOW_DAYS]
+        dense = [start + self.random.randrange(300 * SECOND_US) for start in starts for _ in range(20_000)]
+        return self.draw(dense + [now_us - self.random.randrange(30 * DAY_US) for _ in range(30 * each_day)])
+
+    def check(self, store):
+        features = store.get("s", {"shop": 1})
+        at_us, times = (features.as_of - EPOCH) // datetime.timedelta(microseconds=1), sorted(self.cents)
+        (found,) = features.to_arrow().to_pylist()
+        for days in WINDOW_DAYS:
+            within = times[bisect.bisect_left(times, at_us - days * DAY_US) : bisect.bisect_left(times, at_us)]
+            expected = (len(within), sum(self.cents[one] for one in within))
+            assert (found[f"stats__n_{days}d"], found[f"stats__took_{days}d"]) == expected
+
+
+@pytest.mark.long
+def test_three_nodes_answer_from_parts_while_events_are_pushed_and_the_leader_is_killed(tmp_path):
+    sales = Sales()
+    with running_cluster(tmp_path) as started:
+        cluster = Cluster(tmp_path, started)
+        alive = list(cluster.nodes)
+        with connected(cluster.follower()) as store:
+            store.apply(DEFINITIONS % SUMMARIZED, quiet=True)
+            store.ingest("sales", sales.around_the_bounds(each_day=300))
+        for round_number in range(40):
+            if round_number == 15:
+                leader = cluster.leader()
+                os.kill(cluster.processes[leader], signal.SIGKILL)
+                del alive[leader]
+                eventually(lambda: alive[0].run("get", "s", "--entity", "shop=1").code, lambda code: code == 0)
+
+            # Fresh events, late ones and corrections. The corrections are mostly in parts near a bound.
+            now_us = time.time_ns() // 1000
+            late = [now_us - sales.random.randrange(31 * DAY_US) for _ in range(3)]
+            corrected = sales.random.sample(sorted(sales.cents), 3)
+            with connected(alive[round_number % len(alive)]) as store:
+                store.push("sales", sales.draw([now_us - SECOND_US, *late, *corrected]))
+            for node in alive:
+                with connected(node) as store:
+                    sales.check(store)
+
+
+def test_a_key_that_exceeds_the_cache_as_rows_is_answered_from_memory_after_a_restart(tmp_path):
+    sales = Sales()
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(DEFINITIONS % SUMMARIZED, quiet=True)
+        store.ingest("sales", sales.around_the_bounds(each_day=100))
+        sales.check(store)
+    with serving(tmp_path, LINEATE_CACHE_BYTES="1MiB") as server, lineate.connect(server.address) as store:
+        sales.check(store)
+        store.push("sales", sales.draw(sales.random.sample(sorted(sales.cents), 3)))
+        sales.check(store)
+    assert "do not fit" not in (tmp_path / "server.log").read_text()
+
+
+@pytest.mark.parametrize(
+    ("more", "says"),
+    [
+        ("", ["needs only about 2 bytes for each that is older than a day"]),
+        (
+            ", {name: sizes, distinct: cents, over: [7d]}",
+            ["needs only about 2 bytes", "`sizes_7d` has no summary, so even a key with more than 4096 such events"],
+        ),
+    ],
+)
+def test_the_plan_says_what_large_keys_need(tmp_path, more, says):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(DEFINITIONS % "{name: n, count: '*', over: [2d]}", quiet=True)
+        store.ingest("sales", Sales().around_the_bounds(each_day=1))
+        definitions = server.client.write("next.yaml", DEFINITIONS % (SUMMARIZED + more))
+        plan = " ".join(server.client.run("apply", definitions, "--plan").stdout.split())
+    assert [words for words in says if words not in plan] == [], plan
+    assert ("has no summary" in plan) == bool(more)
