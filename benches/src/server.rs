@@ -32,6 +32,8 @@ const REFUSED: &str =
 const IDLE: (f64, Duration) = (0.25, Duration::from_millis(500));
 /// The longest wait for a server to be idle.
 const LONGEST_WORK: Duration = Duration::from_secs(300);
+/// The pause between two questions whether a server is ready.
+const PROBE_PAUSE: Duration = Duration::from_millis(20);
 
 /// A running server. Dropping it ends it and removes its data.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub struct Server {
     pub resp: String,
     client: Client,
     directory: TempDir,
+    started: Instant,
 }
 
 impl Server {
@@ -78,10 +81,22 @@ impl Server {
         let (store, log) = (directory.path().join(STORE), directory.path().join("lineate.log"));
         let mut node = Node::new(program, &store, &log);
         node.command.env("LINEATE_RESP", "127.0.0.1:0").envs(settings.iter().copied());
+        let started = Instant::now();
         let mut serving = node.start()?;
         let resp = serving.resp_address()?;
         let client = Client::connect(&serving.address).await?;
-        Ok(Self { serving, resp, client, directory })
+        Ok(Self { serving, resp, client, directory, started })
+    }
+
+    /// Waits until it is ready, which is when its rows are in memory. Returns the time since its process was started.
+    pub(crate) async fn ready(&self) -> Result<Duration> {
+        while self.serving.get("/health/ready")?.status != 200 {
+            if self.started.elapsed() > LONGEST_WORK {
+                return Err(Error::Hangs(LONGEST_WORK));
+            }
+            sleep(PROBE_PAUSE).await;
+        }
+        Ok(self.started.elapsed())
     }
 
     /// Stops it, and returns the directory with its [`STORE`].

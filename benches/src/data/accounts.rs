@@ -14,12 +14,13 @@ use lineate_client::{Rows, RowsPayload, ipc};
 use super::{
     file,
     generate::{START_US, chunks, hash, integers, times},
+    purchases::{self, KEYS},
 };
 use crate::Result;
 
 /// The entity.
 pub(crate) const ENTITY: &str = "account";
-/// The view, and the service with all its features.
+/// The view, and the service with all its features and then the windows of [`purchases`].
 pub(crate) const NAME: &str = "accounts";
 /// The key whose rows are erased. No push has it.
 pub(crate) const ERASED: u64 = 3;
@@ -37,8 +38,6 @@ const WRONG: u64 = 2;
 const ACTIVE_EVERY: u64 = 10;
 const PUSHED_EVERY: u64 = 4;
 const WRONG_EVERY: u64 = 50;
-/// One key in so many of a lookup is drawn from all keys, and not from the active ones.
-const ANY_EVERY: u64 = 20;
 
 /// What happens during the day, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,10 +77,12 @@ pub(crate) fn definitions(step: Step) -> String {
         ),
         false => ("", ""),
     };
+    let [entities, purchases] = purchases::definitions(&KEYS);
+    let windows = KEYS.map(|key| format!("\"{}.*\"", key.view)).join(", ");
     format!(
-        "project: day\nentities:\n  - {{name: {ENTITY}, keys: [{{name: id, type: int64}}]}}\nviews:\n  \
+        "project: day\nentities:\n{entities}views:\n{purchases}  \
          - {{name: {NAME}, entity: {ENTITY}, event_time: at, features: [{numbers}, {{name: {TEXT}, type: string}}]}}\n{view}\
-         services:\n  - {{name: {NAME}, features: [\"{NAME}.*\"]}}\n{service}"
+         services:\n  - {{name: {NAME}, features: [\"{NAME}.*\", {windows}]}}\n{service}"
     )
 }
 
@@ -106,19 +107,13 @@ impl Accounts {
         Ok(Rows { payload, first_row: 0 })
     }
 
-    /// The keys of a lookup. The first one is the erased key, or a key of the push with this number.
-    pub(crate) fn keys(self, lookup: u64, push: u64) -> Vec<u64> {
-        let pushed = push % self.blocks() * PUSHED_ROWS * PUSHED_EVERY;
-        let first = if lookup.is_multiple_of(10) { ERASED } else { pushed };
-        let drawn = (1..LOOKED_UP).map(|place| {
-            let random = hash(lookup, place);
-            let among = if random.is_multiple_of(ANY_EVERY) { self.0 } else { self.0 / ACTIVE_EVERY };
-            random / ANY_EVERY % among
-        });
-        [first].into_iter().chain(drawn).collect()
+    /// The first key of a lookup: the erased key, or a key of the push with this number.
+    pub(crate) fn first_key(self, lookup: u64, push: u64) -> u64 {
+        if lookup.is_multiple_of(10) { ERASED } else { push % self.blocks() * PUSHED_ROWS * PUSHED_EVERY }
     }
 
-    /// Whether all features of an answer are those of one moment: after one of these steps, and after one of these pushes.
+    /// Whether the features of the view, with which an answer begins, are those of one moment: after one of these steps, and after one
+    /// of these pushes.
     pub(crate) fn is_right(
         self,
         keys: &[u64],
@@ -129,7 +124,7 @@ impl Accounts {
         Step::ALL.into_iter().filter(|step| steps.contains(step)).any(|step| {
             pushes.clone().any(|pushes| {
                 let versions = keys.iter().map(|key| Some((*key, self.version(*key, step, pushes)?)));
-                features(&versions.collect::<Vec<_>>()) == answer
+                answer.starts_with(&features(&versions.collect::<Vec<_>>()))
             })
         })
     }

@@ -166,12 +166,17 @@ pub(crate) fn payments_view(name: &str, settings: &str, features: &str) -> Strin
 
 /// The definition of the 16 aggregates.
 pub(crate) fn aggregates_view(name: &str, entity: &str, events: &str) -> String {
-    let over = WINDOWS.map(|(window, _)| window).join(", ");
+    format!("{{name: {name}, entity: {entity}, events: {events}, aggregates: [{}]}}", aggregates(&WINDOWS))
+}
+
+/// The definitions of all functions over some windows, with commas between them.
+pub(super) fn aggregates(windows: &[(&str, i64)]) -> String {
+    let over = windows.iter().map(|(window, _)| *window).collect::<Vec<_>>().join(", ");
     let aggregates = FUNCTIONS.map(|function| {
         let value = if function == "count" { "\"*\"" } else { "amount" };
         format!("{{name: {function}, {function}: {value}, over: [{over}]}}")
     });
-    format!("{{name: {name}, entity: {entity}, events: {events}, aggregates: [{}]}}", aggregates.join(", "))
+    aggregates.join(", ")
 }
 
 /// The definition of a service with all features of some views.
@@ -209,13 +214,13 @@ fn write_once(path: &Path, batches: impl Iterator<Item = Result<RecordBatch>>) -
 }
 
 /// A log-normal amount, by the Box-Muller transform.
-fn cents(row: u64) -> i64 {
+pub(super) fn cents(row: u64) -> i64 {
     let normal = (-2.0 * uniform(row, 3).ln()).sqrt() * (TAU * uniform(row, 4)).cos();
     ((3.5 + 1.3 * normal).exp() * 100.0) as i64 + 1
 }
 
 /// A number above 0, and at most 1.
-fn uniform(row: u64, column: u64) -> f64 {
+pub(super) fn uniform(row: u64, column: u64) -> f64 {
     ((hash(row, column) >> 11) + 1) as f64 / (1_u64 << 53) as f64
 }
 

@@ -10,6 +10,7 @@ mod generate;
 pub mod histories;
 pub mod history_rows;
 pub mod payments;
+pub(crate) mod purchases;
 pub(crate) mod snapshots;
 pub mod tpch;
 pub mod wide;

@@ -91,8 +91,8 @@ pub fn chart(workloads: &[(String, Option<&Part>)]) -> String {
 /// The ratio, or its inverse if less is better.
 fn advantage(goal: &Goal) -> Spread {
     match goal.bound {
-        Bound::AtLeast(_) => goal.measured,
-        Bound::AtMost(_) => goal.measured.dividing(1.0),
+        Bound::AtLeast(_) | Bound::MoreIsBetter => goal.measured,
+        Bound::AtMost(_) | Bound::LessIsBetter => goal.measured.dividing(1.0),
     }
 }
 

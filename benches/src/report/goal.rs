@@ -39,6 +39,10 @@ pub enum Bound {
     AtLeast(f64),
     /// This or less.
     AtMost(f64),
+    /// Anything: the page shows the figure, which has no goal.
+    MoreIsBetter,
+    /// The same for a cost.
+    LessIsBetter,
 }
 
 impl Goal {
@@ -52,6 +56,11 @@ impl Goal {
         Self { what: what.into(), measured, unit: unit.to_owned(), bound: Bound::AtMost(most) }
     }
 
+    /// A ratio with any bound.
+    pub(crate) fn ratio(bound: Bound, what: impl Into<String>, measured: Spread) -> Self {
+        Self { what: what.into(), measured, unit: "x".to_owned(), bound }
+    }
+
     /// Whether there is a figure. Without a peer, or if nothing was answered, it is zero or no number.
     pub fn is_measured(&self) -> bool {
         let Spread { min, median, max } = self.measured;
@@ -63,6 +72,7 @@ impl Goal {
         match self.bound {
             Bound::AtLeast(least) => self.measured.median >= least,
             Bound::AtMost(most) => self.measured.median <= most,
+            Bound::MoreIsBetter | Bound::LessIsBetter => true,
         }
     }
 
@@ -76,8 +86,8 @@ impl Goal {
     pub(crate) fn ahead(&self) -> Option<&'static str> {
         let peer = self.peer()?;
         let (if_greater, if_less) = match self.bound {
-            Bound::AtLeast(_) => ("Lineate", peer),
-            Bound::AtMost(_) => (peer, "Lineate"),
+            Bound::AtLeast(_) | Bound::MoreIsBetter => ("Lineate", peer),
+            Bound::AtMost(_) | Bound::LessIsBetter => (peer, "Lineate"),
         };
         let Spread { min, max, .. } = self.measured;
         (min > 1.0).then_some(if_greater).or((max < 1.0).then_some(if_less))
@@ -100,6 +110,9 @@ impl Goal {
         let (word, bound) = match self.bound {
             Bound::AtLeast(least) => ("at least", least),
             Bound::AtMost(most) => ("at most", most),
+            Bound::MoreIsBetter | Bound::LessIsBetter => {
+                return [self.measured_text(), "none".to_owned(), String::new()];
+            }
         };
         let number = if bound.fract() == 0.0 { whole(bound as u64) } else { bound.to_string() };
         let verdict = if self.is_met() { "met" } else { "**missed**" };

@@ -1,6 +1,7 @@
 //! The page: ratios to peers, conditions, and sections of text and tables, rendered as Markdown.
 
 mod chart;
+mod context;
 mod goal;
 mod machine;
 mod number;
@@ -60,5 +61,16 @@ impl Table {
     /// Adds a row.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         self.rows.push(cells.into_iter().collect());
+    }
+
+    /// Among the rows whose cells, joined by `|`, begin with `start`: the least median in a column, and its cell.
+    fn least(&self, column: &str, start: &str) -> Option<(f64, &str)> {
+        let column = self.columns.iter().position(|name| name == column)?;
+        let cells = self.rows.iter().filter(|cells| cells.join("|").starts_with(start));
+        let medians = cells.filter_map(|cells| {
+            let cell = cells.get(column)?;
+            Some((cell.split(' ').next()?.replace([',', 'x'], "").parse::<f64>().ok()?, cell.as_str()))
+        });
+        medians.min_by(|left, right| left.0.total_cmp(&right.0))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Part, Table};
+use super::{Part, Table, context};
 
 const INTRODUCTION: &str = "\
 # Benchmarks
@@ -42,6 +42,7 @@ pub fn render(chart: &str, workloads: &[(String, Option<&Part>)]) -> String {
         workloads.iter().filter_map(|(name, part)| Some((name.as_str(), (*part)?))).collect();
     let mut text = INTRODUCTION.replace("{PROGRAMS}", &programs(&measured)).replace("{CHART}", chart);
     text.extend(measured.iter().map(|(_, part)| ratios_to_peers(part)));
+    text += &in_context(&measured);
     text += &not_measured(workloads);
     text += &conditions(&measured);
     for (workload, part) in measured.iter().filter(|(_, part)| !part.section.title.is_empty()) {
@@ -79,6 +80,17 @@ fn ratios_to_peers(Part { section, .. }: &Part) -> String {
         text += &format!("| [{}](#{}) | {ratio} | {ahead} |\n", goal.what, anchor(&section.title));
     }
     text
+}
+
+/// What the ratios to peers leave out, with links to the sections.
+fn in_context(measured: &[(&str, &Part)]) -> String {
+    let mut text = String::new();
+    for (_, Part { section, .. }) in measured {
+        for line in context::lines(section) {
+            text += &format!("- {line} [Figures](#{})\n", anchor(&section.title));
+        }
+    }
+    if text.is_empty() { text } else { format!("\nFrom the medians of the tables below:\n\n{text}") }
 }
 
 /// What did not run, and why.

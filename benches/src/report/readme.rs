@@ -106,14 +106,8 @@ impl Row {
     /// The figure of a program, with its unit and without its range.
     fn median(&self, part: &Part, start: &str) -> Option<String> {
         let table = part.section.tables.iter().find(|table| table.caption.starts_with(self.caption))?;
-        let column = table.columns.iter().position(|name| name == self.column)?;
-        let figures =
-            table.rows.iter().filter(|cells| cells.join("|").starts_with(start)).filter_map(|cells| {
-                let cell = cells.get(column)?;
-                let median = cell.split(' ').next()?;
-                let mark = if cell.ends_with(CLIENT_LIMITS) { CLIENT_LIMITS } else { "" };
-                Some((median.replace(',', "").parse::<f64>().ok()?, format!("{median}{}{mark}", self.unit)))
-            });
-        figures.min_by(|left, right| left.0.total_cmp(&right.0)).map(|(_, text)| text)
+        let (_, cell) = table.least(self.column, start)?;
+        let mark = if cell.ends_with(CLIENT_LIMITS) { CLIENT_LIMITS } else { "" };
+        Some(format!("{}{}{mark}", cell.split(' ').next()?, self.unit))
     }
 }

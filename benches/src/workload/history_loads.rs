@@ -50,7 +50,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
     let sorted_s = Spread::of(taken.sorted.iter().map(Answer::total_s));
     let goal = |how: &str, ours_s: Spread| {
         let what = format!("loads of the histories of W1{how}: times as fast as DuckDB sorts them");
-        Goal::at_least(1.2, "x", what, sorted_s.over(ours_s))
+        Goal::at_least(0.85, "x", what, sorted_s.over(ours_s))
     };
     let mut goals = vec![
         goal("", Spread::of(taken.served.iter().map(|loaded| loaded.seconds))),

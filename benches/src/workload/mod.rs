@@ -99,6 +99,8 @@ pub enum Workload {
     DayOneNode,
     /// Keys that are not in memory beside those that are, and a start after 30 daily snapshots.
     Misses,
+    /// Windows of 30 million events with busy keys: their memory, a start, lookups with a tenth of the memory, and moving bounds.
+    MissesWindows,
     /// `apply` beside thousands of views, and the memory of rows beside what the cache counts.
     Overhead,
     /// W1 while 5,000 rows a second are pushed.
@@ -189,7 +191,7 @@ pub enum Workload {
 
 impl Workload {
     /// Those of the smoke test. The others do the same with other numbers, or take long without optimisation.
-    pub const SMOKE: [Self; 25] = [
+    pub const SMOKE: [Self; 26] = [
         Self::W1,
         Self::Variants,
         Self::Wide,
@@ -198,6 +200,7 @@ impl Workload {
         Self::Day,
         Self::DayOneNode,
         Self::Misses,
+        Self::MissesWindows,
         Self::Overhead,
         Self::W6,
         Self::Loads,
@@ -269,6 +272,7 @@ impl Workload {
             Self::Day => day::run(bench, 3).await,
             Self::DayOneNode => day::run(bench, 1).await,
             Self::Misses => misses::run(bench).await,
+            Self::MissesWindows => misses::windows::run(bench).await,
             Self::Overhead => overhead::run(bench).await,
             Self::W6 => training_beside_pushes::run(bench).await,
             Self::Loads => history_loads::run(bench).await,

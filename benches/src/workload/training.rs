@@ -23,7 +23,7 @@ use crate::{
     embedded::Embedded,
     load::{CpuTime, PeakMemory, Spread},
     peer::python::{self, Answer},
-    report::{Goal, Section, Table, cell, figure, ratio, whole},
+    report::{Bound, Goal, Section, Table, cell, figure, ratio, whole},
     server::Server,
 };
 
@@ -89,7 +89,7 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         let taken = take(bench, job, method).await?;
         if job.name == "flights" {
             section.goals.extend(taken.speed(job.name, 2.0));
-            section.goals.extend(taken.speed_of_command(job.name, 1.0));
+            section.goals.extend(taken.speed_of_command(job.name));
             section.goals.extend(taken.speed_with_loads(job.name));
             section.goals.extend(taken.memory_beside_leanest_peer(job.name));
         }
@@ -122,7 +122,7 @@ pub(super) async fn run_histories(
     };
     let goals = [
         taken.speed(name, wanted),
-        taken.speed_of_command(name, wanted),
+        taken.speed_of_command(name),
         taken.speed_with_loads(name),
         taken.memory(name),
         taken.memory_beside_leanest_peer(name),
@@ -291,18 +291,18 @@ impl Taken {
 
     /// The goal for the time with a running server.
     fn speed(&self, name: &str, wanted: f64) -> Option<Goal> {
-        self.beside_peers(name, wanted, Spread::of(self.made.iter().map(Made::to_file_s)))
+        self.beside_peers(name, Bound::AtLeast(wanted), Spread::of(self.made.iter().map(Made::to_file_s)))
     }
 
-    /// The goal for the time of a command, if it was taken.
-    fn speed_of_command(&self, name: &str, wanted: f64) -> Option<Goal> {
+    /// The ratio for the time of a command, if it was taken. It has no goal, because the peers neither sync nor hash.
+    fn speed_of_command(&self, name: &str) -> Option<Goal> {
         let name = format!("{name} with one command and no server");
-        self.beside_peers(&name, wanted, Spread::of(self.command_s.iter().copied()))
+        self.beside_peers(&name, Bound::MoreIsBetter, Spread::of(self.command_s.iter().copied()))
     }
 
     /// The same for a single join, which starts from the files as the peers do.
     fn speed_with_loads(&self, name: &str) -> Option<Goal> {
-        self.beside_peers(&format!("{name} including its loads"), 1.0, self.with_loads_s())
+        self.beside_peers(&format!("{name} including its loads"), Bound::MoreIsBetter, self.with_loads_s())
     }
 
     fn with_loads_s(&self) -> Spread {
@@ -322,10 +322,10 @@ impl Taken {
     }
 
     /// The goal for a time of ours, beside the fastest peer.
-    fn beside_peers(&self, name: &str, wanted: f64, ours: Spread) -> Option<Goal> {
+    fn beside_peers(&self, name: &str, bound: Bound, ours: Spread) -> Option<Goal> {
         let (engine, theirs) = self.fastest_peer()?;
         let what = format!("training set {name}: times as fast as {engine}, the fastest peer");
-        Some(Goal::at_least(wanted, "x", what, theirs.over(ours)))
+        Some(Goal::ratio(bound, what, theirs.over(ours)))
     }
 
     /// The goal for the memory, beside DuckDB.

@@ -16,16 +16,22 @@ use lineate_harness::{Cluster, Node, Server};
 use tokio::time::sleep;
 use traffic::Traffic;
 
-use super::{Bench, tell};
+use super::{Bench, tell, windows::now_us};
 use crate::{
     Error, Result,
-    data::accounts::{self, Accounts, Step},
+    data::{
+        Log,
+        accounts::{self, Accounts, Step},
+        purchases::Purchases,
+    },
     report::Section,
     server::metric,
 };
 
 /// The cache of each node, in bytes for each key. A row takes several times as much.
 const CACHE_BYTES_PER_KEY: u64 = 64;
+/// Purchases for each account, on average.
+const EVENTS_PER_KEY: u64 = 2;
 /// How long a node may take to be ready.
 const PATIENCE: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_millis(10);
@@ -56,14 +62,20 @@ pub(super) async fn run(bench: &Bench, nodes: u16) -> Result<Section> {
     let (keys, per_second, quiet) = bench.scale.day;
     tell("a day, loading");
     let directory = tempfile::tempdir_in(&bench.scratch).map_err(Error::file(&bench.scratch))?;
+    let purchases = Purchases::new(keys * EVENTS_PER_KEY, keys, now_us());
+    let events = purchases.write(directory.path())?;
+    let mut paths = vec![events.path.clone()];
     for step in [Step::Morning, Step::Snapshot, Step::WrongLoad] {
         let path = file_of(directory.path(), step);
         Accounts(keys).write(step, &path)?;
+        paths.push(path);
+    }
+    for path in paths {
         // Otherwise the kernel would write the client's files to the nodes' disk half a minute later.
         std::fs::File::open(&path).and_then(|file| file.sync_all()).map_err(Error::file(&path))?;
     }
-    let mut operator = Operator::start(bench, directory.path(), nodes).await?;
-    let traffic = Traffic::start(&operator.nodes.addresses(), Accounts(keys), per_second).await?;
+    let mut operator = Operator::start(bench, directory.path(), nodes, events).await?;
+    let traffic = Traffic::start(&operator.nodes.addresses(), Accounts(keys), purchases, per_second).await?;
     sleep(quiet).await;
     let mut played = Vec::new();
     // While a single node restarts, nothing answers.
@@ -128,13 +140,14 @@ impl Nodes {
 }
 
 impl<'a> Operator<'a> {
-    /// Starts the nodes with the snapshot of the day before.
-    async fn start(bench: &Bench, directory: &'a Path, count: u16) -> Result<Self> {
+    /// Starts the nodes with the purchases, and the snapshot of the day before.
+    async fn start(bench: &Bench, directory: &'a Path, count: u16, events: Log) -> Result<Self> {
         let nodes = Nodes::start(bench, directory, count).await?;
         let client = Client::connect(&nodes.addresses()).await?;
         let mut operator = Self { nodes, client, directory, load: String::new() };
         operator.wait_until_ready().await?;
         operator.apply(Step::Morning).await?;
+        operator.ingest(&events.view, events.path).await?;
         operator.play(Step::Morning).await?;
         operator.wait_until_ready().await?;
         Ok(operator)
@@ -143,10 +156,7 @@ impl<'a> Operator<'a> {
     async fn play(&mut self, step: Step) -> Result<()> {
         match step {
             Step::Morning | Step::Snapshot | Step::WrongLoad => {
-                let file =
-                    self.client.upload(UploadSource::File(file_of(self.directory, step)), |_| ()).await?;
-                let report = self.client.ingest(accounts::NAME, vec![file], false, |_| ()).await?;
-                self.load = format!("load:l{}", report.load_id);
+                self.ingest(accounts::NAME, file_of(self.directory, step)).await?;
             }
             Step::Withdrawal => {
                 let request = WithdrawRequest { node: self.load.clone(), ..WithdrawRequest::default() };
@@ -170,6 +180,13 @@ impl<'a> Operator<'a> {
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn ingest(&mut self, view: &str, path: PathBuf) -> Result<()> {
+        let file = self.client.upload(UploadSource::File(path), |_| ()).await?;
+        let report = self.client.ingest(view, vec![file], false, |_| ()).await?;
+        self.load = format!("load:l{}", report.load_id);
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use super::{
-    CACHE_BYTES_PER_KEY, Played,
+    CACHE_BYTES_PER_KEY, EVENTS_PER_KEY, Played,
     traffic::{LOOKUPS_PER_PUSH, Timed, Times},
 };
 use crate::{
@@ -58,11 +58,13 @@ pub(super) fn section(
         goals: goals.collect(),
         paragraphs: vec![
             format!(
-                "{servers} {} keys with 11 features, with a cache of {} MB. A client sends {} lookups a second, of \
-                 {LOOKED_UP} keys each. Most keys are among an active tenth. Another client pushes {PUSHED_ROWS} rows {} times a second. \
-                 Latency counts from the time when a request was due. Every value is compared with an oracle, and the workload fails if \
-                 one is wrong or a request fails. This is one run.",
+                "{servers} {} accounts with 11 features, and windows of {} purchases by account, by merchant and by 20 countries, with a \
+                 cache of {} MB. A client sends {} lookups a second. Each has the keys of {LOOKED_UP} random purchases, so keys are chosen as \
+                 often as they have events; but its first account was just pushed, or is the erased one. Another client pushes \
+                 {PUSHED_ROWS} rows of accounts {} times a second. Latency counts from the time when a request was due. Every stored value \
+                 and every count is compared with an oracle, and the workload fails if one is wrong or a request fails. This is one run.",
                 whole(keys),
+                whole(keys * EVENTS_PER_KEY),
                 figure((keys * CACHE_BYTES_PER_KEY) as f64 / 1e6),
                 figure(per_second),
                 figure(per_second / f64::from(LOOKUPS_PER_PUSH)),

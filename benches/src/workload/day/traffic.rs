@@ -7,14 +7,17 @@ use std::{
 };
 
 use futures::stream;
-use lineate_client::{Client, v1::PushAck};
+use lineate_client::{
+    Client,
+    v1::{EntityColumns, PushAck},
+};
 use tokio::{task::JoinHandle, time::sleep_until};
 
 use crate::{
     Error, Result,
     data::{
-        accounts::{self, Accounts, Step},
-        cells,
+        accounts::{self, Accounts, ERASED, LOOKED_UP, Step},
+        purchases::{EventTimes, KEYS, Purchases},
     },
     load::{Open, Outcome, Target},
 };
@@ -43,6 +46,9 @@ pub(super) struct Traffic {
 
 struct Day {
     accounts: Accounts,
+    purchases: Purchases,
+    /// For each key of the purchases: the times of all events, and of those of the erased account.
+    event_times: [[EventTimes; 2]; 3],
     client: Client,
     per_second: f64,
     began: Instant,
@@ -61,12 +67,27 @@ struct Progress {
 
 impl Traffic {
     /// Starts to look up and to push, each with a client that knows all nodes.
-    pub(super) async fn start(addresses: &str, accounts: Accounts, per_second: f64) -> Result<Self> {
+    pub(super) async fn start(
+        addresses: &str,
+        accounts: Accounts,
+        purchases: Purchases,
+        per_second: f64,
+    ) -> Result<Self> {
+        let event_times =
+            [0, 1, 2].map(|key| [None, Some(ERASED)].map(|account| purchases.times(key, account)));
         let (client, pusher) = (Client::connect(addresses).await?, Client::connect(addresses).await?);
         let (step_begun, step_ended, times) = (Step::Morning, Step::Morning, Times::default());
         let progress =
             Mutex::new(Progress { step_begun, step_ended, pushes_begun: 0, is_over: false, times });
-        let day = Arc::new(Day { accounts, client, per_second, began: Instant::now(), progress });
+        let day = Arc::new(Day {
+            accounts,
+            purchases,
+            event_times,
+            client,
+            per_second,
+            began: Instant::now(),
+            progress,
+        });
         let (open, target) = (Open { per_second, warm_up: Duration::ZERO, time: LONGEST }, day.clone());
         let lookups = tokio::spawn(async move { open.run(&target).await });
         Ok(Self { pushes: tokio::spawn(push(day.clone(), pusher)), day, lookups })
@@ -121,15 +142,27 @@ impl Target for Day {
             let progress = self.progress();
             (progress.step_ended, progress.times.pushes.len() as u64)
         };
-        let keys = self.accounts.keys(number, first_push);
-        let answer = self.client.get_features(accounts::NAME, cells::entities(keys.clone()), None).await?;
+        let drawn =
+            |key| (0..LOOKED_UP).map(|place| self.purchases.draw(key, number * LOOKED_UP + place)).collect();
+        let mut values: [Vec<u64>; 3] = [0, 1, 2].map(drawn);
+        values[0][0] = self.accounts.first_key(number, first_push);
+        let columns = KEYS.iter().zip(&values).map(|(key, values)| key.column(values)).collect();
+        let answer = self.client.get_features(accounts::NAME, EntityColumns { columns }, None).await?;
         let timed = self.timed(Duration::from_secs_f64(number as f64 / self.per_second));
         let (steps, pushes) = {
             let mut progress = self.progress();
             progress.times.lookups.push(timed);
             (first_step..=progress.step_begun, first_push..=progress.pushes_begun)
         };
-        match self.accounts.is_right(&keys, answer.features.columns(), steps.clone(), pushes.clone()) {
+        for ((key, values), [all, erased]) in KEYS.iter().zip(&values).zip(&self.event_times) {
+            key.check(values, &answer.features, answer.as_of.0, |value, from_us, count| {
+                let (all, erased) = (all.since(value, from_us), erased.since(value, from_us));
+                (*steps.start() < Step::Erasure && count == all)
+                    || (*steps.end() >= Step::Erasure && count == all - erased)
+            })?;
+        }
+        let [keys, ..] = &values;
+        match self.accounts.is_right(keys, answer.features.columns(), steps.clone(), pushes.clone()) {
             true => Ok(()),
             false => Err(Error::Wrong(format!(
                 "keys {keys:?} after steps {steps:?} and pushes {pushes:?} never had {:?}",

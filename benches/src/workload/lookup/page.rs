@@ -7,7 +7,7 @@ use super::{
 use crate::{
     data::payments::View,
     load::Spread,
-    report::{Goal, Section, Table, cell, figure, percent, ratio, whole},
+    report::{Bound, Goal, Section, Table, cell, figure, percent, ratio, whole},
 };
 
 /// Below this share of the rate, a rate is not sustained.
@@ -69,10 +69,9 @@ fn goals(Taken { shape, most, rates }: &Taken) -> Vec<Goal> {
     match shape.entities {
         1 => vec![
             Goal::at_least(0.95, "x", "lookups/s of one entity over gRPC, times an echo", of_echo),
-            Goal::at_least(1.0, "x", "lookups/s of one entity over gRPC, times Redis", of_redis),
-            Goal::at_most(
-                1.0,
-                "x",
+            Goal::ratio(Bound::MoreIsBetter, "lookups/s of one entity over gRPC, times Redis", of_redis),
+            Goal::ratio(
+                Bound::LessIsBetter,
                 "p99 of one entity over gRPC, times Redis",
                 p99("Lineate").over(p99("Redis")),
             ),

@@ -1,11 +1,10 @@
 //! What a key costs that is not in memory, beside one that is; and what a start costs after many snapshots.
 
-use std::{
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+pub(super) mod windows;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use arrow::array::RecordBatch;
@@ -20,13 +19,13 @@ use super::{
     Bench,
     measure::{Way, measure, with_few_failures},
     tell,
-    windows::{entities, now_us, settle},
+    windows::{entities, settle},
 };
 use crate::{
     Error, Result,
     data::{
-        events::{self, Events, HOUR_US, STATS, card_id},
-        snapshots,
+        events::card_id,
+        snapshots::{self, VIEW},
     },
     load::{Closed, CpuTime, Spread, Target},
     peer::resp,
@@ -37,19 +36,16 @@ use crate::{
 /// Cards of a snapshot at scale 1, and the snapshots of a single run and of a report.
 const CARDS: f64 = 300_000.0;
 const DAYS: [u64; 2] = [3, 30];
-/// The share of the events of the workload `windows`.
-const EVENTS: f64 = 0.1;
 /// Keys of one lookup.
 const KEYS: u64 = 100;
 /// A prime, so that lookups ask for all cards in turn, in no order.
 const STRIDE: u64 = 7_919;
-const ALL_IN_MEMORY: [(&str, &str); 1] = [("LINEATE_CACHE_BYTES", "2GiB")];
+const ALL_IN_MEMORY: [(&str, &str); 1] = [("LINEATE_CACHE_BYTES", "8GiB")];
 const WAYS: [&str; 2] = ["RESP", "gRPC"];
 
 /// Lookups of cards, each of which comes again only after all others.
 struct Lookups {
-    service: &'static str,
-    cards: Range<u64>,
+    cards: u64,
     next: Arc<AtomicU64>,
     client: Client,
     /// If set, it is used instead of the client.
@@ -80,11 +76,10 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         server.load(&log, server.upload(&log.path).await?).await?;
         if day == 1 || day == days {
             settle(bench, &server).await?;
-            let (restarted, seconds) = start(bench, server).await?;
+            let (restarted, [_, seconds]) = start(bench, server).await?;
             starts.push(seconds);
             let what = if day == 1 { "one snapshot".to_owned() } else { format!("{day} snapshots") };
-            server = compare(bench, restarted, (snapshots::VIEW, 0..cards), &what, &mut section, &mut table)
-                .await?;
+            server = compare(bench, restarted, cards, &what, &mut section, &mut table).await?;
             server = server.restart(&bench.lineate, &ALL_IN_MEMORY).await?;
         }
     }
@@ -99,58 +94,48 @@ pub(super) async fn run(bench: &Bench) -> Result<Section> {
         ));
     }
 
-    let events = Events::at_scale(EVENTS * bench.scale.histories)
-        .during(now_us() - 29 * 24 * HOUR_US..now_us() - 25 * HOUR_US);
-    tell(&format!("misses, {} events", whole(events.events)));
-    let views = [events::events_view(events::VIEW), events::aggregates_view(STATS, "card", events::VIEW)];
-    let yaml = events::definitions(&views, &[events::service(STATS, &[STATS])]);
-    let definitions = events::write_definitions(&bench.scratch, &yaml)?;
-    let server = Server::start_with(&bench.lineate, &bench.scratch, &definitions, &ALL_IN_MEMORY).await?;
-    let log = events.write_events(&bench.scratch)?;
-    server.load(&log, server.upload(&log.path).await?).await?;
-    let ordinary = events.cards() / 10..events.cards();
-    compare(bench, server, (STATS, ordinary), "windows", &mut section, &mut table).await?;
-
     section.paragraphs.push(format!(
-        "A snapshot has {} cards with 20 features. The windows are the 16 aggregates of [Windows](#windows) over {} events, and the most \
-         frequent tenth of their {} cards is not looked up. One client asks for all cards in turn. Then the server is started again \
-         with a tenth of the memory that its rows took, and the same is measured when it is idle. The files are in the page cache.",
-        whole(cards),
-        whole(events.events),
-        whole(events.cards())
+        "A snapshot has {} cards with 20 features. One client asks for all cards in turn. Then the server is started again with a tenth of \
+         the memory that its rows took, and the same is measured when it is idle. The files are in the page cache. \
+         The workload `misses-windows` measures aggregates.",
+        whole(cards)
     ));
     section.tables.push(table);
     Ok(section)
 }
 
-/// Starts a server again in each run. Returns the processor seconds until it is idle.
-async fn start(bench: &Bench, mut server: Server) -> Result<(Server, Spread)> {
-    let mut seconds = Vec::new();
+/// Starts a server again in each run. Returns the elapsed seconds until it is ready, and the processor seconds until it is idle.
+async fn start(bench: &Bench, mut server: Server) -> Result<(Server, [Spread; 2])> {
+    let (mut elapsed_s, mut cpu_s) = (Vec::new(), Vec::new());
     for _ in 0..bench.scale.runs {
         server = server.restart(&bench.lineate, &ALL_IN_MEMORY).await?;
+        elapsed_s.push(server.ready().await?.as_secs_f64());
         settle(bench, &server).await?;
-        seconds.push(CpuTime::since_start(server.serving.process.id()).used_s()?);
+        cpu_s.push(CpuTime::since_start(server.serving.process.id()).used_s()?);
     }
-    Ok((server, Spread::of(seconds)))
+    Ok((server, [elapsed_s, cpu_s].map(Spread::of)))
 }
 
-/// Looks up some cards of a service on a server that has all in memory, and then with a tenth of that.
+/// The metric whose name follows `lineate_cache_`.
+fn cache_metric(server: &Server, name: &str) -> Result<u64> {
+    let value = metric(&server.serving, &format!("lineate_cache_{name}"))?;
+    value.ok_or_else(|| Error::Wrong(format!("the server has no metric `lineate_cache_{name}`")))
+}
+
+/// Looks up all cards on a server that has all in memory, and then with a tenth of that.
 async fn compare(
     bench: &Bench,
     server: Server,
-    (service, cards): (&'static str, Range<u64>),
+    cards: u64,
     what: &str,
     section: &mut Section,
     table: &mut Table,
 ) -> Result<Server> {
-    let hits = costs(bench, &server, service, cards.clone()).await?;
-    let tenth = (metric(&server.serving, "lineate_cache_bytes")?.unwrap_or(0) / 10).max(1_024).to_string();
+    let hits = costs(bench, &server, cards).await?;
+    let tenth = (cache_metric(&server, "bytes")? / 10).max(1_024).to_string();
     let server = server.restart(&bench.lineate, &[("LINEATE_CACHE_BYTES", &tenth)]).await?;
-    let misses = costs(bench, &server, service, cards).await?;
-    // Windows move meanwhile, except that the longest one has all events.
-    let is_steady = |name: &str| service != STATS || name.ends_with("_30d");
-    let mut fields =
-        hits.answer.schema_ref().fields().iter().map(|field| field.name()).filter(|name| is_steady(name));
+    let misses = costs(bench, &server, cards).await?;
+    let mut fields = hits.answer.schema_ref().fields().iter().map(|field| field.name());
     if let Some(name) =
         fields.find(|name| hits.answer.column_by_name(name) != misses.answer.column_by_name(name))
     {
@@ -176,23 +161,20 @@ async fn compare(
     Ok(server)
 }
 
-async fn costs(bench: &Bench, server: &Server, service: &'static str, cards: Range<u64>) -> Result<Costs> {
+async fn costs(bench: &Bench, server: &Server, cards: u64) -> Result<Costs> {
     settle(bench, server).await?;
     let (client, next) = (server.client(), Arc::new(AtomicU64::new(0)));
-    let answer = client.get_features(
-        service,
-        entities("card_id", cards.clone().take(1_000).map(card_id).collect()),
-        None,
-    );
+    let answer =
+        client.get_features(VIEW, entities("card_id", (0..cards).take(1_000).map(card_id).collect()), None);
     let answer = answer.await?.features;
     let stream = TcpStream::connect(&server.resp).await.map_err(|cause| Error::program("RESP", cause))?;
     let mut resp = Some(Mutex::new(BufReader::new(stream)));
     let ways = WAYS.map(|name| {
-        let (cards, next, client) = (cards.clone(), next.clone(), client.clone());
-        let target = Arc::new(Lookups { service, cards, next, client, resp: resp.take() });
+        let (next, client) = (next.clone(), client.clone());
+        let target = Arc::new(Lookups { cards, next, client, resp: resp.take() });
         Way { name, process_ids: vec![server.serving.process.id()], target }
     });
-    let misses = || Ok::<_, Error>(metric(&server.serving, "lineate_cache_misses_total")?.unwrap_or(0));
+    let misses = || cache_metric(server, "misses_total");
     let (before, scale) = (misses()?, &bench.scale);
     let closed = Closed { concurrency: 1, warm_up: scale.warm_up / 2, time: scale.lookup_time / 2 };
     let measured =
@@ -204,16 +186,15 @@ async fn costs(bench: &Bench, server: &Server, service: &'static str, cards: Ran
 
 impl Target for Lookups {
     async fn call(&self, _: u64) -> Result<()> {
-        let (first, Range { start, end }) =
-            (self.next.fetch_add(KEYS, Ordering::Relaxed), self.cards.clone());
-        let cards = (first..first + KEYS).map(|number| card_id(start + number * STRIDE % (end - start)));
+        let first = self.next.fetch_add(KEYS, Ordering::Relaxed);
+        let cards = (first..first + KEYS).map(|number| card_id(number * STRIDE % self.cards));
         let Some(resp) = &self.resp else {
-            self.client.get_features(self.service, entities("card_id", cards.collect()), None).await?;
+            self.client.get_features(VIEW, entities("card_id", cards.collect()), None).await?;
             return Ok(());
         };
         let mut commands = Vec::new();
         for card in cards {
-            resp::command(&mut commands, &[b"HGETALL", format!("{}:{card}", self.service).as_bytes()]);
+            resp::command(&mut commands, &[b"HGETALL", format!("{VIEW}:{card}").as_bytes()]);
         }
         let (mut stream, failed) = (resp.lock().await, |cause| Error::program("RESP", cause));
         stream.write_all(&commands).await.map_err(failed)?;
