@@ -279,6 +279,7 @@ def test_a_restated_value_is_a_fact_and_warns_unless_it_was_asked_for(shared, ho
     )
     assert found(training.leaks()) == {("restated", "fact", feature, "cents", 3) for feature in features}
     assert ("has changed cents" in warning and "3 of 30 labels" in warning) if how == "default" else not warning
+    assert all('repeat it with `past="keep"`' in finding.message for finding in training.leaks().findings)
 
 
 def test_replaced_rows_without_a_later_version_are_listed_as_not_checked(shared):
@@ -327,6 +328,7 @@ def test_a_missing_refresh_is_a_fact_of_the_snapshot(opened):
     training, warning = train(opened, "totals", of_any_kind, wait=False)
     expected = {("missing_refresh", "fact", "totals__n", None, 3)}
     assert found(training.leaks()) == expected
+    assert '`store.refresh("totals", at=TIME)`' in training.leaks().findings[0].message
     assert f"2 periods from {(SINCE + timedelta(days=3)).date()}" in warning
 
     # A sample of these labels would lack most of those with a missing period.
