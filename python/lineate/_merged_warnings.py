@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 _NAME_OR_NUMBER = re.compile(r"`[^`]*`|[\w/]+@v\d+(?: as \w+)?|\b\d(?:[\d,.:TZ-]*[\dZ])?(?: rows?)?")
-_CLAUSE_START = re.compile(r"(?=[:;,] )")
+_CLAUSE_START = re.compile(r"(?=[.:;,] )")
 _SHORT_CHARACTERS = 50
 """Several remainders of at most this length share a line."""
 

@@ -50,6 +50,11 @@ def test_merged_warnings_keep_every_name_and_number():
     ]
 
 
+def test_a_merged_warning_ends_with_its_sentence():
+    first, second = (f"it reads the latest event of `{view}`. If that one is deleted, it is absent" for view in "ab")
+    assert merged_warnings([first, second]) == [f"{first}\n  likewise it reads the latest event of `b`"]
+
+
 def test_a_plan_has_only_what_changes_and_then_each_kind_of_warning_once(shared, capsys):
     events = lineate.View("clicks", USER, {"n": "int64"}, identity="row")
     features = {"n": lineate.Count("n > 0", over="1d")}
