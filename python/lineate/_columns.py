@@ -103,7 +103,7 @@ def to_convert(values: Any, *, nan_is_null: bool, lists_as_json: bool = False) -
         raise
     except CONVERSION_ERRORS:
         pass
-    return _as_json(values, nan_is_null)
+    return as_json(values, nan_is_null)
 
 
 def floats_to_convert(column: Any) -> Any:
@@ -212,14 +212,15 @@ def _wrapped(name: str, column: Any) -> Any:
     return pa.StructArray.from_arrays([column], [name])
 
 
-def _as_json(values: Any, nan_is_null: bool) -> Any:
+def as_json(values: Any, nan_is_null: bool) -> Any:
+    """A column of typed JSON, which the server reads value by value."""
     return _wrapped(_JSON, pa.array([typed_json(value, nan_is_null=nan_is_null) for value in values], pa.string()))
 
 
 def _as_json_if_possible(values: Any, survey: _Survey, nan_is_null: bool) -> Any:
     """Dictionaries can be structs, maps or JSON. If they have what no feature can have, the view may leave them out."""
     try:
-        return _as_json(values, nan_is_null)
+        return as_json(values, nan_is_null)
     except WrongTypeError:
         return _array(values, survey, nan_is_null)
 

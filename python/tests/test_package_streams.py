@@ -17,6 +17,8 @@ from lineate import Entity, Service, View
 
 USER = Entity("user", {"id": "int64"})
 TIME = dt.datetime(2024, 1, 1, tzinfo=dt.UTC)
+TENTH = decimal.Decimal("0.1")
+MAP_OF_DECIMALS, MAP_OF_FLOATS = (pa.map_(pa.string(), item) for item in (pa.decimal128(1, 1), pa.float64()))
 NUMBERS = itertools.count()
 MANY = 70_000
 """More rows than one batch has."""
@@ -54,6 +56,38 @@ def test_chunks_of_any_library_and_width_are_one_load(shared, container):
     assert len(set(shared.history(view).to_arrow().column(-1).to_pylist())) == 1, "they have one commit time"
 
 
+def objects(key, value):
+    return pd.DataFrame({"id": [key], "at": [TIME], "x": pd.Series([value], dtype=object)})
+
+
+def categories(key, value, indices):
+    return chunk(key, value, pa.dictionary(indices, pa.string()))
+
+
+@pytest.mark.parametrize(
+    ("kind", "first", "second", "values"),
+    [
+        ("decimal(20,1)", chunk(1, TENTH), chunk(2, -(2**63)), [TENTH, -(2**63)]),
+        ("decimal(20,1)", chunk(1, TENTH), chunk(2, 127, pa.int8()), [TENTH, 127]),
+        ("list<decimal(20,1)>", chunk(1, [TENTH]), chunk(2, [2**60 + 1]), [[TENTH], [2**60 + 1]]),
+        ("timestamp", chunk(1, TIME, pa.timestamp("s", "Asia/Tokyo")), chunk(2, TIME), [TIME, TIME]),
+        ("string", categories(1, "a", pa.int8()), chunk(2, "b"), ["a", "b"]),
+        ("string", categories(1, "a", pa.int8()), categories(2, "b", pa.int16()), ["a", "b"]),
+        ("vector<float64,1>", chunk(1, [1], pa.list_(pa.int8(), 1)), chunk(2, [0.1]), [[1], [0.1]]),
+        ("struct<a:int64>", chunk(1, {"a": None}), chunk(2, {"a": 7}), [{"a": None}, {"a": 7}]),
+        ("list<struct<a:int64>>", objects(1, []), objects(2, [{"a": 1}]), [[], [{"a": 1}]]),
+        ("map<string,int64>", objects(1, []), objects(2, [("a", 1)]), [[], [("a", 1)]]),
+        ("json", objects(1, {"a": 1}), objects(2, [1, 2]), ['{"a": 1}', "[1, 2]"]),
+        ("uint64", objects(1, 2**64 - 1), objects(2, 1), [2**64 - 1, 1]),
+    ],
+)
+@pytest.mark.parametrize("order", [iter, reversed])
+def test_chunks_with_other_types_keep_their_values(shared, kind, first, second, values, order):
+    view = define(shared, x=kind)
+    assert shared.ingest(view, order([first, second])) == 2
+    assert stored(shared, view) == values
+
+
 def test_the_chunks_of_read_sql_are_the_same_data_as_its_whole_result(shared):
     view = define(shared, x="int64", note="string")
     rows = [(1, 1, None), (2, 2, None), (3, None, "a"), (4, 4, "b"), (5, None, None)]
@@ -70,7 +104,15 @@ def test_the_chunks_of_read_sql_are_the_same_data_as_its_whole_result(shared):
     [
         ([chunk(1, 1), chunk(2, 2).drop_columns("x")], "table 2 has the columns id, at, but"),
         ([chunk(1, 1), chunk(2, "two")], "`x` is string in table 2, but int64 before it"),
-        ([chunk(1, decimal.Decimal("0.1")), chunk(2, 0.5)], "`x` is double in table 2"),
+        ([chunk(1, TENTH), chunk(2, 0.5)], "`x` is double in table 2"),
+        ([chunk(1, [TENTH]), chunk(2, [0.5])], "`x` is list<item: double> in table 2"),
+        ([chunk(1, {"a": TENTH}), chunk(2, {"a": 0.5})], "`x` is struct<a: double> in table 2"),
+        ([chunk(1, [("a", TENTH)], MAP_OF_DECIMALS), chunk(2, [("a", 0.5)], MAP_OF_FLOATS)], "`x` is map<"),
+        ([chunk(1, "a"), chunk(2, b"b")], "`x` is binary in table 2, but string before it"),
+        ([chunk(1, ["a"]), chunk(2, [b"b"])], "`x` is list<item: binary> in table 2"),
+        ([chunk(1, TIME), chunk(2, TIME.replace(tzinfo=None))], r"`x` is timestamp\[us\] in table 2"),
+        ([objects(1, {"a": 1}), chunk(2, "{}")], "`x` is string in table 2, but Python objects before it"),
+        ([chunk(1, 1).append_column("x", [[1]]), chunk(2, 0.5).append_column("x", [[1]])], "`x`"),
         ([chunk(1, 2**60 + 1), chunk(2, 2.0)], "`x` of table 1 does not fit double"),
         ([chunk(1, 1), {"id": 2}], "a table of pandas"),
         ([], "the iterator has no tables"),
@@ -120,6 +162,15 @@ def test_other_libraries_read_rows_as_streams(results, kind):
     assert pl.DataFrame(rows)["id"].sort().to_list() == ids
     with duckdb.connect() as database:
         assert database.sql("SELECT id FROM rows ORDER BY id").fetchall() == [(one,) for one in ids]
+
+
+def test_a_query_that_fails_after_its_first_rows_ends_no_stream_quietly(shared):
+    numbers = f"SELECT value FROM generate_series(1, {2 * MANY})"
+    rows = shared.sql(f"SELECT CAST(CASE WHEN value < {2 * MANY} THEN '1' ELSE 'x' END AS BIGINT) FROM ({numbers})")
+    reader = pa.RecordBatchReader.from_stream(rows)
+    assert reader.read_next_batch().num_rows
+    with pytest.raises(pa.ArrowInvalid, match="Cannot cast string 'x'"):
+        reader.read_all()
 
 
 def test_a_stream_of_a_wrong_query_raises_the_error_of_the_store(shared):
