@@ -8,7 +8,8 @@ from typing import Any
 
 from . import _wire
 from ._client import Client
-from ._rows import arrow_chunks, described, stored_rows
+from ._rows import TableSource, arrow_chunks, described, stored_rows
+from ._upload import Source
 from ._view_rows import ViewRows
 from .errors import InvalidError, NotFoundError, PermissionDeniedError
 from .flight import Query
@@ -54,6 +55,13 @@ def view_rows_of(data: object) -> ViewRows | None:
     """The data, if it was read from views."""
     rows = stored_rows(data)
     return rows if isinstance(rows, ViewRows) else None
+
+
+def view_rows_in(sources: Sequence[Source]) -> list[ViewRows]:
+    """What was read from views for some sources: all rows of one, or some of its chunks."""
+    whole = [one.rows for one in sources if isinstance(one, RowsSource)]
+    chunks = [rows for one in sources if isinstance(one, TableSource) for rows in one.stored_chunks]
+    return [rows for rows in (*whole, *chunks) if isinstance(rows, ViewRows)]
 
 
 def inputs_in(client: Client, rows: ViewRows) -> Sequence[Any]:

@@ -80,6 +80,8 @@ class TableSource:
 
     name: str
     table: pa.Table | pa.RecordBatchReader
+    stored_chunks: Sequence[Rows] = ()
+    """Those of its chunks that came out of a store, for the lineage."""
     _is_read: bool = False
 
     @property
@@ -180,7 +182,8 @@ def source(data: Any, name: str | None) -> Source:
         data = [data]
     if is_rows(data):
         return BytesSource(name, typed_lines(data))
-    return TableSource(name, rows_to_arrow(data))
+    stored: list[Rows] = []
+    return TableSource(name, to_arrow(data, _always, stored), stored)
 
 
 def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: IsBytes) -> Source:
@@ -189,7 +192,8 @@ def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: IsB
         data = [data]
     if is_rows(data) and not data:
         return BytesSource(name, b"")  # The server says that there are none.
-    table = rows_table(data, is_converted) if is_rows(data) else to_arrow(data, is_converted)
+    stored: list[Rows] = []
+    table = rows_table(data, is_converted) if is_rows(data) else to_arrow(data, is_converted, stored)
     if isinstance(table, pa.Table) and isinstance(data, Mapping | Sequence):
         # The server reports those of the columns that it converts.
         kept = [name for name in table.column_names if _columns.has_nan(table[name]) and not _is_arrow(data, name)]
@@ -199,7 +203,7 @@ def labels_source(data: Any, name: str, is_converted: IsConverted, is_bytes: IsB
             mixed = [name for name in table.column_names if _columns.is_json(table[name])]
             warn((), [f"column `{name}`: its values have no common type, so each is kept as JSON" for name in mixed])
             table = _with_base64(table, is_bytes)
-    return TableSource(name, table)
+    return TableSource(name, table, stored)
 
 
 def _with_base64(table: pa.Table, is_bytes: IsBytes) -> pa.Table:
@@ -243,11 +247,13 @@ def _never(name: str) -> bool:
     return False
 
 
-def to_arrow(data: Any, is_converted: IsConverted = _never) -> pa.Table | pa.RecordBatchReader:
+def to_arrow(
+    data: Any, is_converted: IsConverted = _never, stored: list[Rows] | None = None
+) -> pa.Table | pa.RecordBatchReader:
     """A table of pandas, Polars, PyArrow, DuckDB, or any other library that exports Arrow; or a dictionary of
-    columns."""
+    columns. Chunks that come out of a store are added to `stored`."""
     try:
-        table = _table(data, is_converted)
+        table = _table(data, is_converted, stored)
     except LineateError:
         raise
     except _columns.CONVERSION_ERRORS as error:
@@ -272,7 +278,7 @@ def rows_table(rows: Sequence[Mapping[str, Any]], is_converted: IsConverted = _n
     return pa.table({str(name): column(name) for name in names})
 
 
-def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchReader:
+def _table(data: Any, is_converted: IsConverted, stored: list[Rows] | None = None) -> pa.Table | pa.RecordBatchReader:
     if isinstance(data, pa.Table | pa.RecordBatchReader):
         return data
     if (rows := stored_rows(data)) is not None:
@@ -294,14 +300,17 @@ def _table(data: Any, is_converted: IsConverted) -> pa.Table | pa.RecordBatchRea
     if isinstance(data, Mapping):
         return pa.table({name: _column(name, data, is_converted) for name in data})
     if isinstance(data, Iterator | list | tuple):
-        return _chunks.joined(_chunk(data, one, is_converted) for one in data)
+        return _chunks.joined(_chunk(data, one, is_converted, stored) for one in data)
     raise unexpected(data, _EXPECTED)
 
 
-def _chunk(data: Any, chunk: Any, is_converted: IsConverted) -> pa.Table:
+def _chunk(data: Any, chunk: Any, is_converted: IsConverted, stored: list[Rows] | None) -> pa.Table:
     """One of the tables of an iterator or a list."""
-    if not (hasattr(type(chunk), "columns") or hasattr(chunk, "__arrow_c_stream__")):
+    rows = stored_rows(chunk)
+    if rows is None and not (hasattr(type(chunk), "columns") or hasattr(chunk, "__arrow_c_stream__")):
         raise unexpected(data, _EXPECTED)
+    if rows is not None and stored is not None:
+        stored.append(rows)
     table = _table(chunk, is_converted)
     return _without_types_of_nulls(table if isinstance(table, pa.Table) else table.read_all(), is_converted)
 
