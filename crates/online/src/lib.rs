@@ -42,3 +42,4 @@ pub use plan::LookedUp;
 pub use plan::LookupPlan;
 #[doc(hidden)]
 pub use table::WindowMemory;
+pub use table::bytes_per_event;

@@ -70,8 +70,12 @@ impl<'a> TreeBuilder<'a> {
     }
 
     /// Also summarizes the versions that are settled by a later time. The trees then only answer from that time on, at the latest.
+    ///
+    /// A builder for a part ignores this, so that a lookup which is older than the latest row can use the part.
     pub fn settle_by(&mut self, time: TimestampUs) {
-        self.folding.settled_by = self.folding.settled_by.max(time.0);
+        if !self.folds_all {
+            self.folding.settled_by = self.folding.settled_by.max(time.0);
+        }
     }
 
     /// Adds a row. Its event time must not be before that of the last one.

@@ -126,6 +126,7 @@ impl Fold {
         // Rows are not looked at again for each one that settles, so that the time stays linear.
         let (layout, waiting) = (&shape.layout, self.waiting.len(&shape.layout));
         if waiting > 2 * self.left_waiting
+            || folding.has_removed_old
             || (waiting > 0 && self.waiting.settled(layout) <= folding.settled_by)
         {
             let mut settled = Leaf::default();

@@ -35,6 +35,8 @@ pub struct Folding {
     pub recent_from: i64,
     /// Versions that begin or cease to count after this time are not summarized yet.
     pub settled_by: i64,
+    /// Whether the events before `windows_from` were removed from the store, so that no part may keep anything of them.
+    pub has_removed_old: bool,
     /// The time of the last lookup that is prepared for.
     pub(super) last_lookup: i64,
     /// Where the bounds of the windows are during these lookups.
@@ -72,6 +74,7 @@ impl Folding {
             singles_from,
             recent_from: answers_from.0.saturating_sub(RECENT_US).min(singles_from),
             settled_by: answers_from.0,
+            has_removed_old: false,
             last_lookup,
             bounds,
         }

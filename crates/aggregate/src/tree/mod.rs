@@ -161,6 +161,9 @@ impl EventTree {
         }
         let (layout, due) = (&shape.layout, self.rows_to_fold(shape, folding));
         let last_due = due.min(FOLDED_AT_ONCE).checked_sub(1).and_then(|index| self.root.get(layout, index));
+        // Rows that were just written would only wait beside the fold, and then all be summarized in one call.
+        let settles_soon = |settled: i64| folding.settled_by < settled && settled <= folding.last_lookup;
+        let last_due = last_due.filter(|row| !settles_soon(row.span().settled()));
         let Some(before) = last_due.map(|row| row.time() + 1) else { return false };
 
         let mut builder = TreeBuilder::extending(shape, folding.clone(), self.fold.take());

@@ -212,7 +212,10 @@ impl FoldParts {
     /// Whether late rows are spread over so many parts that it is quicker to read all rows again.
     pub(super) fn are_mostly_outdated(&self) -> bool {
         let ranges = joined(self.missed.iter().map(|missed| self.positions_of(&missed.times)).collect());
-        ranges.len() as u64 > FEW_RANGES.max(self.rows_of(0..self.parts.len()) / ROWS_PER_READ)
+        let all_rows = self.rows_of(0..self.parts.len());
+        ranges.len() as u64 > FEW_RANGES.max(all_rows / ROWS_PER_READ)
+            || ranges.into_iter().map(|range| self.rows_of(range)).sum::<u64>()
+                > ROWS_PER_READ.max(all_rows / 2)
     }
 
     /// Adds a part after all others.
@@ -285,9 +288,12 @@ impl FoldParts {
 
         // All groups change when the first parts do, so this waits until many parts can go.
         let old = self.position(folding.windows_from);
+        if folding.has_removed_old && self.part(old).first < folding.windows_from {
+            self.miss(folding.windows_from, i64::MIN);
+        }
         let old_rows = self.rows_of(0..old) as usize;
         let needed = if shape.has_lifetime { old_rows / shape.sizes.old_part + 1 } else { 0 };
-        if old <= needed + self.parts.len() / GROUP {
+        if old <= needed + if folding.has_removed_old { 0 } else { self.parts.len() / GROUP } {
             return;
         }
         let mut merged = Vec::new();

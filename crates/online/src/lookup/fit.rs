@@ -59,6 +59,7 @@ impl Online {
             let waiting = async { while !lacks_keys() && !is_merged() && worked.changed().await.is_ok() {} };
             if timeout(MERGE_WAIT, waiting).await.is_err() {
                 tracing::debug!("a load is reported before it is known whether its rows fit into memory");
+                surely_loaded = loaded;
             }
         }
         (surely_loaded > usable || lacks_keys()).then_some(advice)

@@ -109,7 +109,7 @@ impl Online {
             }
             Table::Events(table) => {
                 let (shards, now) = (table.read().shards(), self.present().at);
-                (0..shards).for_each(|shard| drop(table.write().tidy(shard, now)));
+                (0..shards).for_each(|shard| table.write().drop_removed(shard, now));
             }
         }
     }

@@ -58,11 +58,11 @@ use crate::{
 };
 
 pub(crate) use change::{Change, ChangeKind, Replacement, Source, ranges_of};
-pub use events::WindowMemory;
 pub(crate) use events::{
     EventTable, KeyedEvent, KeyedTree, Origin, OutdatedKey, Tidied, bytes_of_empty_entry, upcoming_lookups,
     without_columns,
 };
+pub use events::{WindowMemory, bytes_per_event};
 pub(crate) use hot_rows::{CachedRow, Floors, HotRows, Stamp};
 pub(crate) use id::TableId;
 pub(crate) use key_rows::{KEPT, KeyRows, Winner};

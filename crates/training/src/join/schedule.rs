@@ -65,7 +65,8 @@ struct Progress {
 /// The columns to write.
 #[derive(Debug, Default)]
 struct Columns {
-    is_begun: Vec<bool>,
+    /// The view that is still to begin each column.
+    awaited_from: Vec<Option<usize>>,
     is_encoded: Vec<bool>,
     written: usize,
     is_writing: bool,
@@ -99,7 +100,10 @@ impl Schedule {
         let mut waits = self.views.iter().flat_map(|view| &view.columns).copied().collect::<Vec<_>>();
         waits.sort_unstable();
         self.columns.is_encoded = (0..columns).map(|column| waits.binary_search(&column).is_err()).collect();
-        self.columns.is_begun = self.columns.is_encoded.clone();
+        self.columns.awaited_from = vec![None; columns];
+        for (number, view) in self.views.iter().enumerate() {
+            view.columns.iter().for_each(|column| self.columns.await_from(*column, Some(number)));
+        }
         self
     }
 
@@ -114,11 +118,20 @@ impl Schedule {
         if let Some(column) = self.columns.next() {
             return Next::Task(Task::Write { column });
         }
-        let mut views = self.views.iter_mut().enumerate().filter(|(_, view)| !view.gather.is_done());
-        let too_far = self.columns.too_far();
-        match views.by_ref().take(VIEWS_AT_ONCE).find_map(|(number, view)| view.next(number, too_far)) {
+        // The columns of the spine come first in the file, and need no matches.
+        let awaited = self.columns.awaited_view();
+        let ready = awaited.filter(|number| self.views.get(*number).is_some_and(|view| view.shares.all == 0));
+        let blocked_until = awaited.filter(|_| ready.is_none());
+        let views = self.views.iter_mut().enumerate().filter(|(_, view)| !view.gather.is_done());
+        let mut views =
+            views.enumerate().filter(|(place, (number, _))| *place < VIEWS_AT_ONCE || ready == Some(*number));
+        let columns = &self.columns;
+        match views.find_map(|(_, (number, view))| view.next(number, columns.too_far(number, blocked_until)))
+        {
             Some(task) => {
-                self.columns.note_begun(task);
+                if let Task::Column { column, .. } = task {
+                    self.columns.await_from(column, None);
+                }
                 Next::Task(task)
             }
             None if self.is_done() => Next::End,
@@ -188,19 +201,22 @@ impl Columns {
         is_next.then_some(self.written)
     }
 
-    /// The first column that is too far ahead of the writer. There is none if the writer waits for a column that has not begun.
-    fn too_far(&self) -> usize {
-        match self.is_begun.get(self.written) {
-            Some(true) => self.written + COLUMNS_AHEAD,
-            _ => usize::MAX,
+    /// The view that is still to begin the column which is written next.
+    fn awaited_view(&self) -> Option<usize> {
+        self.awaited_from.get(self.written).copied().flatten()
+    }
+
+    /// The first column of a view that is too far ahead of the writer. There is none if the writer needs that view to go on.
+    fn too_far(&self, view: usize, blocked_until: Option<usize>) -> usize {
+        match self.is_encoded.is_empty() || Some(view) <= blocked_until {
+            true => usize::MAX,
+            false => self.written + COLUMNS_AHEAD,
         }
     }
 
-    fn note_begun(&mut self, task: Task) {
-        if let Task::Column { column, .. } = task
-            && let Some(is_begun) = self.is_begun.get_mut(column)
-        {
-            *is_begun = true;
+    fn await_from(&mut self, column: usize, view: Option<usize>) {
+        if let Some(awaited_from) = self.awaited_from.get_mut(column) {
+            *awaited_from = view;
         }
     }
 
@@ -290,6 +306,18 @@ mod tests {
         while let Next::Task(task) = schedule.next() {
             if matches!(task, Task::Column { .. }) {
                 gathered += 1;
+                schedule.finish(task);
+            }
+        }
+        assert_eq!(gathered, COLUMNS_AHEAD);
+
+        // A view waits for the slow match of the one before it, and the spine for none.
+        let mut schedule =
+            Schedule::new([(1, vec![1]), (0, (2..100).collect()), (0, vec![0])]).and_write(100);
+        let mut gathered = 0;
+        while let Next::Task(task) = schedule.next() {
+            gathered += usize::from(matches!(task, Task::Column { .. }));
+            if !matches!(task, Task::Match { .. }) {
                 schedule.finish(task);
             }
         }

@@ -16,11 +16,11 @@ use std::{
 
 use lineate_replica::{Result, read::HistoryRuns};
 use lineate_segment::{run::KeyRef, segment::SegmentInfo};
-use lineate_types::{BucketRange, BucketRanges};
+use lineate_types::{BucketRange, BucketRanges, limits};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::reader::{KeyRows, Room, TreeReader, by_key, count_rows};
+use super::reader::{KeyRows, Room, TreeReader, by_key, count_rows, key_of};
 use crate::{
     lookup::{Online, fill::bucket_steps},
     table::{EventTable, Origin, ranges_of},
@@ -52,6 +52,11 @@ impl Online {
         change: u64,
         stop: &CancellationToken,
     ) -> Result<()> {
+        // A single command has no cache.
+        if self.hot().capacity_bytes() == 0 {
+            table.write().leave_all_out();
+            return Ok(());
+        }
         let unsorted: Vec<_> = {
             let rows = self.replica.rows();
             let runs = rows.history(table.read_history).into_iter().flat_map(|history| history.unsealed());
@@ -126,18 +131,17 @@ impl ExistingEvents<'_> {
                 }
             }
 
-            // A table that lacks keys only takes those that it has.
-            let is_taken =
-                |key: KeyRef<'_>| table.read().takes(key.bytes, online.hot().hash(key.bytes), origin);
-            keys.retain(|of_key| key_of(of_key).is_some_and(is_taken));
             let reader = TreeReader::new(online, table, &runs, online.folding_to_read(table));
-            if pass == Pass::LargeKeys {
-                // One that does not fit is left to the second pass, so that the keys before it still get their trees.
-                let unfit = reader.read_trees(&keys, origin, Room::Made)?;
-                let read = keys.iter().filter_map(|of_key| key_of(of_key)).filter(|key| !unfit.contains(key));
-                self.large_keys.lock().extend(read.map(|key| key.bytes.to_vec()));
-            } else {
-                for key in reader.read_trees(&keys, origin, Room::Spare)? {
+            for keys in keys.chunks(limits::LOAD_KEYS).take_while(|_| !self.has_ended()) {
+                if pass == Pass::LargeKeys {
+                    // One that does not fit is left to the second pass, so that the keys before it still get their trees.
+                    let unfit = reader.read_trees(keys, origin, Room::Made)?;
+                    let read =
+                        keys.iter().filter_map(|of_key| key_of(of_key)).filter(|key| !unfit.contains(key));
+                    self.large_keys.lock().extend(read.map(|key| key.bytes.to_vec()));
+                    continue;
+                }
+                for key in reader.read_trees(keys, origin, Room::Spare)? {
                     table.write().leave_out(key.bytes, online.hot().hash(key.bytes), origin);
                 }
             }
@@ -180,8 +184,4 @@ impl ExistingEvents<'_> {
         }
         Ok((runs, keys))
     }
-}
-
-fn key_of<'k>(of_key: &[KeyRows<'k>]) -> Option<KeyRef<'k>> {
-    of_key.first().map(|rows| rows.key)
 }

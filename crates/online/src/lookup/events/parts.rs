@@ -18,7 +18,7 @@ use crate::{
     table::{EventTable, OutdatedKey},
 };
 
-/// How often parts are read that others replace meanwhile. After that, a lookup sweeps over all events of the key.
+/// How often parts are read that change meanwhile. After that, a lookup sweeps over all events of the key.
 const ATTEMPTS: usize = 4;
 
 impl Online {
@@ -30,6 +30,10 @@ impl Online {
         upcoming: &RangeInclusive<TimestampUs>,
     ) -> Result<()> {
         let hash = self.hot().hash(key.bytes);
+        if table.read().outdated(key.bytes, hash, upcoming).is_none() {
+            return Ok(());
+        }
+        let _turn = table.take_turn(hash);
         for _ in 0..ATTEMPTS {
             let outdated = table.read().outdated(key.bytes, hash, upcoming);
             let Some(OutdatedKey { stamp, folding, parts }) = outdated else { break };

@@ -107,7 +107,10 @@ impl<'a> TreeReader<'a> {
         room: Room,
     ) -> Result<Vec<KeyRef<'k>>> {
         let (mut unfit, mut small, mut small_rows) = (Vec::new(), Vec::new(), 0);
-        for of_key in keys {
+        // A table that lacks keys only takes those that it has.
+        let is_taken =
+            |key: KeyRef<'_>| self.table.read().takes(key.bytes, self.online.hot().hash(key.bytes), origin);
+        for of_key in keys.iter().filter(|of_key| key_of(of_key).is_some_and(is_taken)) {
             let rows = count_rows(of_key);
             if rows > self.at_once {
                 unfit.extend(self.read_large(of_key, origin)?);
@@ -184,7 +187,7 @@ impl<'a> TreeReader<'a> {
         let (mut trees, mut unfit, mut of_runs_of_key) =
             (Vec::with_capacity(keys.len()), Vec::new(), Vec::new());
         for of_key in keys {
-            let Some(key) = of_key.first().map(|rows| rows.key) else { continue };
+            let Some(key) = key_of(of_key) else { continue };
             of_runs_of_key.clear();
             for KeyRows { run, .. } in *of_key {
                 let next_range = next_ranges.get_mut(*run).expect(RUN);
@@ -207,7 +210,7 @@ impl<'a> TreeReader<'a> {
 
     /// Reads one key, whose tree counts against the cache while it grows. Returns the key if it does not fit.
     fn read_large<'k>(&self, of_key: &[KeyRows<'k>], origin: Origin) -> Result<Option<KeyRef<'k>>> {
-        let Some(key) = of_key.first().map(|rows| rows.key) else { return Ok(None) };
+        let Some(key) = key_of(of_key) else { return Ok(None) };
         let (hot, table) = (self.online.hot(), self.table);
         // So a key that cannot fit evicts nothing, however often it is looked up.
         if !hot.make_room_for_events(self.least_bytes(of_key)?, self.now) {
@@ -236,7 +239,8 @@ impl<'a> TreeReader<'a> {
             };
             of_key.iter().map(of_run).sum()
         };
-        let singles = rows_since(self.folding.singles_from)?;
+        let recent = rows_since(self.folding.recent_from)?.min(self.table.shape.part_sizes().recent);
+        let singles = rows_since(self.folding.singles_from)?.max(recent);
         let folded = rows_since(self.folding.windows_from)?.saturating_sub(singles);
         Ok(self.table.bytes_of(singles) + folded * self.table.shape.bytes_per_folded_event() / 2)
     }
@@ -329,6 +333,10 @@ pub(super) fn by_key<'r, 'k>(rows: &'r mut [KeyRows<'k>]) -> impl Iterator<Item 
     // This sort merges the ascending pieces.
     rows.sort_by_key(|rows| rows.key);
     rows.chunk_by(|one, next| one.key == next.key)
+}
+
+pub(super) fn key_of<'k>(of_key: &[KeyRows<'k>]) -> Option<KeyRef<'k>> {
+    of_key.first().map(|rows| rows.key)
 }
 
 /// How many rows a key has in all runs.

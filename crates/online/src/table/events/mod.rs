@@ -26,6 +26,7 @@ use lineate_state::catalog::Catalog;
 use lineate_types::{
     Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use self::entry::bytes_of_empty_entry;
 use self::trees::EventTrees;
@@ -36,6 +37,8 @@ pub(crate) use trees::{Origin, OutdatedKey, Tidied, upcoming_lookups};
 
 /// The most events whose values a lookup counts one by one. It holds the lock, so the apply thread waits, and other lookups wait behind it.
 const COUNTED_LOCKED: u64 = 65_536;
+/// Keys share this many turns for reading their parts.
+const PART_TURNS: usize = 32;
 /// Tests set this variable, so that keys with a few events have parts.
 const TINY_PARTS: &str = "LINEATE_TEST_TINY_PARTS";
 
@@ -57,6 +60,8 @@ pub(crate) struct EventTable {
     pub(crate) columns: SchemaRef,
     pub(crate) shape: Arc<Shape>,
     trees: Arc<TableLock<EventTrees>>,
+    /// Lookups that need the same parts take turns, so that only the first one reads them.
+    part_turns: Arc<[Mutex<()>; PART_TURNS]>,
     selection: Selection,
 }
 
@@ -100,6 +105,12 @@ pub struct WindowMemory {
     pub per_folded_event: usize,
     /// The positions of the aggregates that need each event of their windows even then.
     pub unsummarized: Vec<usize>,
+}
+
+/// The memory that lookups need for each event within the longest window of some aggregates, unless its key is large. This is an estimate.
+/// It is zero if the aggregates are invalid.
+pub fn bytes_per_event(aggregates: &Aggregates) -> usize {
+    WindowMemory::of(aggregates).map_or(0, |memory| memory.per_event)
 }
 
 impl WindowMemory {
@@ -149,6 +160,7 @@ impl EventTable {
             plan,
             shape,
             trees: Arc::new(TableLock::new(trees)),
+            part_turns: Arc::default(),
         })
     }
 
@@ -205,6 +217,14 @@ impl EventTable {
     /// Locks the table for writing. Lookups wait, so keep it short.
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, EventTrees> {
         self.trees.write()
+    }
+
+    /// Waits until no other thread reads parts of a key. The turn is taken before any lock.
+    pub(crate) fn take_turn(&self, hash: u64) -> MutexGuard<'_, ()> {
+        self.part_turns
+            .get(hash as usize % PART_TURNS)
+            .expect("invariant: a remainder is below the length")
+            .lock()
     }
 
     /// Compiles the values and filters, unless that is done. The table only begins afterwards, so the apply thread never compiles.

@@ -167,7 +167,8 @@ impl EventTrees {
         (can_answer && self.coverage.is_covered(entry.since, at, untouched, || key)).then_some(&entry.tree)
     }
 
-    /// Returns the parts of a key that some upcoming lookups cannot use, if it has any and has followed all changes.
+    /// Returns the parts of a key that some upcoming lookups cannot use. They can be read while changes wait, because those
+    /// offer their rows later, or read the keys that they touch anew.
     pub(crate) fn outdated(
         &self,
         key: &[u8],
@@ -178,7 +179,8 @@ impl EventTrees {
         let is_wanted = entry.state == State::Loaded
             && entry.tree.has_parts()
             && at >= self.answers_from
-            && self.coverage.is_covered(entry.since, at, None, || key);
+            && (self.coverage.merged_ranges().has_key(key)
+                || self.coverage.is_covered(entry.since, at, None, || key));
         let mut folding = is_wanted.then(|| self.folding(upcoming.clone()))?;
         // Rows that the other parts have summarized need not wait in these.
         folding.settled_by = folding.settled_by.max(entry.tree.answers_from().0);
@@ -271,6 +273,11 @@ impl EventTrees {
         })
     }
 
+    /// Notes that no key fits.
+    pub(crate) fn leave_all_out(&mut self) {
+        self.coverage.lacks_keys();
+    }
+
     /// Notes that the events of a key do not fit, if the table would have taken them.
     pub(crate) fn leave_out(&mut self, key: &[u8], hash: u64, origin: Origin) {
         if !self.takes(key, hash, origin) {
@@ -341,8 +348,18 @@ impl EventTrees {
 
     /// Drops or folds the events of a hash table that no lookup needs at `now`, and drops the keys that have no others.
     pub(crate) fn tidy(&mut self, shard: usize, now: TimestampUs) -> Tidied {
+        self.tidy_shard(shard, now, false)
+    }
+
+    /// The same after a retention has removed old events. Parts then do not wait for others to expire.
+    pub(crate) fn drop_removed(&mut self, shard: usize, now: TimestampUs) {
+        self.tidy_shard(shard, now, true);
+    }
+
+    fn tidy_shard(&mut self, shard: usize, now: TimestampUs, has_removed_old: bool) -> Tidied {
         self.answers_from = self.answers_from.max(now.saturating_sub(MARGIN));
-        let (folding, mut tidied) = (self.folding(upcoming_lookups(now)), Tidied::default());
+        let (mut folding, mut tidied) = (self.folding(upcoming_lookups(now)), Tidied::default());
+        folding.has_removed_old = has_removed_old;
         let (oldest, is_new) = (self.oldest_needed(), self.coverage.is_new());
         // Until then, only an entry tells that its key had events before they were withdrawn.
         let keeps_empty = self.answers_from < self.coverage.withdrawn().since;
