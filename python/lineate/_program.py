@@ -302,4 +302,4 @@ def _error(stderr: str) -> LineateError:
 def _environment() -> dict[str, str]:
     """The environment without settings that are meant for another server or client."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(_FOREIGN)}
-    return kept | {"LINEATE_LOG": "warn"}
+    return kept | {"LINEATE_LOG": "warn", "LINEATE_PYTHON": sys.executable}

@@ -1,4 +1,5 @@
-//! Reads topics of Kafka, tables of PostgreSQL and Delta tables for the loop in `lineate-sources` (`docs/design/sources.md`).
+//! Reads topics of Kafka, tables of PostgreSQL, Delta tables, and other tables through Python for the loop in `lineate-sources`
+//! (`docs/design/sources.md`).
 //!
 //! Their libraries are large, so no other library of Lineate links this crate. The program passes [`CONNECTORS`] to the server.
 //!
@@ -9,10 +10,11 @@ pub mod delta;
 #[cfg_attr(not(unix), path = "kafka/unsupported.rs")]
 mod kafka;
 mod postgresql;
+mod python;
 mod tables;
 
 use lineate_sources::{
-    Connectors,
+    Connectors, System,
     reader::{Failure, Gap, Origin, Request, Sink},
 };
 
@@ -23,7 +25,10 @@ pub const CONNECTORS: Connectors =
 fn read(request: &Request, sink: &mut Sink) -> Failure {
     let Err(failure) = match request.source.origin {
         Origin::Topic { .. } => kafka::read(request, sink),
-        Origin::Table { .. } => postgresql::read(request, sink),
+        Origin::Table { .. } => match &request.connection.system {
+            System::Python(reader) => python::read(request, reader, sink),
+            _ => postgresql::read(request, sink),
+        },
         Origin::Delta { .. } => delta::read(request, sink),
         Origin::Files { .. } => Err(Failure::Outage(format!("no connector reads {}", request.source))),
     };
@@ -33,6 +38,8 @@ fn read(request: &Request, sink: &mut Sink) -> Failure {
 fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
     match request.source.origin {
         Origin::Topic { .. } => kafka::skip_gap(request),
+        // Its comparisons leave no gap.
+        Origin::Table { .. } if matches!(request.connection.system, System::Python(_)) => Ok(None),
         Origin::Table { .. } => postgresql::skip_gap(request),
         Origin::Delta { .. } => delta::skip_gap(request),
         Origin::Files { .. } => Ok(None),

@@ -1,4 +1,4 @@
-//! What the readers of PostgreSQL and Delta tables share: the choice of columns, and positions in JSON.
+//! What the readers of tables share: the choice of columns, and positions in JSON.
 
 use std::time::Duration;
 

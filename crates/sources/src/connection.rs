@@ -53,6 +53,38 @@ pub enum System {
     },
     /// A database of PostgreSQL. The option `uri` says where it is.
     Postgresql,
+    /// A database or a catalog whose tables a child process in Python reads.
+    Python(PythonReader),
+}
+
+/// How the child process of a connection is run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PythonReader {
+    /// What it reads.
+    pub database: PythonDatabase,
+    /// The absolute path of a Python that has the package `lineate`. `None` if the server has found none.
+    pub interpreter: Option<PathBuf>,
+    /// The names of the server's variables that it gets.
+    pub environment: Vec<String>,
+    /// It reads local files of Iceberg only below this directory.
+    pub directory: Option<PathBuf>,
+}
+
+/// What a child process reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PythonDatabase {
+    /// Any database that SQLAlchemy has a dialect for. The option `uri` is its URL.
+    Sql,
+    /// A catalog of Iceberg. The options go to PyIceberg.
+    Iceberg,
+}
+
+impl PythonReader {
+    /// A reader without variables and local files.
+    pub fn new(database: PythonDatabase, interpreter: Option<PathBuf>) -> Self {
+        Self { database, interpreter, environment: Vec::new(), directory: None }
+    }
 }
 
 /// The connections of a server. Cheap to clone.
@@ -98,10 +130,14 @@ impl Connections {
                 source.connection
             ));
         };
-        connection
-            .check_source(&source.origin)
-            .map_err(|why| format!("connection `{}` {why}", connection.name))?;
+        connection.check_source(source).map_err(|why| format!("connection `{}` {why}", connection.name))?;
         Ok(connection)
+    }
+
+    /// Whether a child process reads the tables of a connection.
+    pub(crate) fn is_read_by_python(&self, project: &Name, name: &Name) -> bool {
+        let mut usable = self.0.iter().filter(|connection| connection.projects.contains(project));
+        usable.any(|connection| connection.name == *name && matches!(connection.system, System::Python(_)))
     }
 }
 
@@ -177,19 +213,47 @@ impl Connection {
             System::Objects { url } if self.directory().is_none() && !bucket::is_url(url) => {
                 "`url` must be file:///DIRECTORY, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
             }
-            System::Kafka { .. } | System::Postgresql if self.allow.is_empty() => {
+            System::Kafka { .. } | System::Postgresql | System::Python(_) if self.allow.is_empty() => {
                 "`allow` must name the topics or tables that may be read, such as [\"payments*\"] or [public.accounts]"
             }
             System::Postgresql if !has_uri => {
                 "it needs `secret_files: {uri: FILE}`, with postgresql://USER:PASSWORD@HOST/DATABASE in the file"
+            }
+            System::Python(PythonReader { database: PythonDatabase::Sql, .. }) if !has_uri => {
+                "it needs `secret_files: {uri: FILE}`, with a URL of SQLAlchemy in the file, such as \
+                 mysql+pymysql://USER:PASSWORD@HOST/DATABASE"
+            }
+            System::Python(PythonReader { database: PythonDatabase::Sql, directory: Some(_), .. }) => {
+                "`directory` is only for `database: iceberg`"
+            }
+            System::Python(PythonReader { directory: Some(directory), .. }) if directory.is_relative() => {
+                "`directory` must be an absolute path"
+            }
+            System::Python(reader)
+                if reader.environment.iter().any(|name| name.is_empty() || name.contains(['=', '\0'])) =>
+            {
+                "`environment` lists the names of variables that the server has, such as [PYTHONPATH, AWS_REGION]"
             }
             _ => return Ok(()),
         };
         Err(why.into())
     }
 
-    fn check_source(&self, origin: &Origin) -> Result<(), String> {
-        let name = match (origin, &self.system) {
+    fn check_source(&self, source: &Source) -> Result<(), String> {
+        let name = match (&source.origin, &self.system) {
+            (Origin::Table { cursor: Some(_), .. }, System::Python(reader))
+                if reader.database == PythonDatabase::Iceberg =>
+            {
+                return Err(
+                    "is one to Iceberg, whose tables are only read when they have changed; remove `cursor`"
+                        .into(),
+                );
+            }
+            (Origin::Table { cursor: Some(_), .. }, System::Python(_)) if source.compare.is_none() => {
+                return Err("is one to a warehouse, which can receive rows long after their cursor was set; add `compare: 1d`, \
+                            so that the source finds them"
+                    .into());
+            }
             (Origin::Files { .. } | Origin::Delta { .. }, System::Objects { .. }) => return Ok(()),
             (Origin::Topic { format: MessageFormat::Avro, .. }, System::Kafka { registry: None, .. }) => {
                 return Err("has no `registry`, which `format: avro` needs".into());
@@ -198,12 +262,12 @@ impl Connection {
                 return Err("has no `registry`, which `format: protobuf` needs".into());
             }
             (Origin::Topic { topic: name, .. }, System::Kafka { .. })
-            | (Origin::Table { table: name, .. }, System::Postgresql) => name,
+            | (Origin::Table { table: name, .. }, System::Postgresql | System::Python(_)) => name,
             (_, System::Objects { .. }) => {
                 return Err("has a `url`, so its sources name `files` or `delta`".into());
             }
             (_, System::Kafka { .. }) => return Err("is one to Kafka, so its sources name a `topic`".into()),
-            (_, System::Postgresql) => {
+            (_, System::Postgresql | System::Python(_)) => {
                 return Err("is one to a database, so its sources name a `table`".into());
             }
         };

@@ -257,6 +257,10 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
             .map(|view| in_data(view, std::iter::once(&view.event_time)))
             .unwrap_or_default(),
         file_options: views.first().and_then(|view| view.files.clone()).unwrap_or_default(),
+        zone: views.first().and_then(|view| {
+            let named = view.files.as_ref().and_then(|files| files.time_zone.clone());
+            named.or_else(|| view.naive_times_are_utc.then(|| "UTC".to_owned()))
+        }),
         ids,
         created_time,
         has_delay: views.iter().any(|view| view.known_after().is_some()),

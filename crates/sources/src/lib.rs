@@ -28,6 +28,6 @@ mod replay;
 mod rewrites;
 mod task;
 
-pub use connection::{Connection, Connections, System};
+pub use connection::{Connection, Connections, PythonDatabase, PythonReader, System};
 pub use operations::{Resumed, Sources};
 pub use reader::Connectors;

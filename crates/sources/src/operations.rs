@@ -70,6 +70,13 @@ impl Sources {
         }
     }
 
+    /// The `every` of a source that has none, if its connection needs another one than the usual default. Internal.
+    #[doc(hidden)]
+    pub fn default_period(&self, project: &Name, connection: &Name) -> Option<&'static str> {
+        // Queries of a warehouse cost money.
+        self.connections.is_read_by_python(project, connection).then_some("1h")
+    }
+
     /// Follows the sources that are neither paused nor stopped while the node leads, until `stop` is cancelled.
     pub async fn run(self, node: Node, stop: CancellationToken) {
         let (mut tasks, mut term) = (BTreeMap::<Key, AbortOnDropHandle<()>>::new(), 0);

@@ -93,6 +93,8 @@ pub struct Columns {
     pub event_time: Vec<Vec<String>>,
     /// How the newest version reads text.
     pub file_options: lineate_types::FileOptions,
+    /// The zone of its times that have none, if it states one.
+    pub zone: Option<String>,
     /// What tells its rows apart.
     pub identity: Identity,
     /// Whether the event time of all versions is that of the envelope.

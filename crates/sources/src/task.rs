@@ -20,7 +20,7 @@ use tokio::{sync::Notify, time::sleep};
 
 use crate::{Connection, Connections, Connectors, commit::SourceWriter, files, following, reader::Failure};
 
-pub(crate) const WITHOUT_CONNECTORS: &str = "this build reads only files; one with the default feature `connectors` also reads Kafka, PostgreSQL and Delta tables";
+pub(crate) const WITHOUT_CONNECTORS: &str = "this build reads only files; one with the default feature `connectors` also reads Kafka, databases and Delta tables";
 /// How often a task that waits looks whether its source has changed.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// The pause after a failure. It doubles with each further one.

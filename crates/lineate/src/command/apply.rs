@@ -18,6 +18,7 @@ use lineate_types::{DurationUs, Name, limits};
 use serde_json::{Value, json};
 
 use self::python::PythonDefinitions;
+pub(super) use self::python::default_interpreter;
 use super::{Outcome, PLANNING, confirm};
 use crate::{
     error::Error,

@@ -85,7 +85,7 @@ impl Prepared {
             true => Intent::Plan,
             false => confirmed_version.map_or(Intent::Apply, Intent::ApplyConfirmed),
         };
-        let read = blocking(move || yaml::read(&files)).await?;
+        let mut read = blocking(move || yaml::read(&files)).await?;
         app.check_project(&read.project)?;
         read.check_counts()?;
         results::check_definitions(app, &read)?;
@@ -94,6 +94,7 @@ impl Prepared {
         if may_write {
             sources::check(app, &read)?;
         }
+        sources::fill_periods(app, &mut read);
         watches::check(app, &read).await?;
         let revising = match may_write {
             true => app.node().definitions().revising(upgrade).await?,

@@ -14,6 +14,15 @@ pub(crate) const NEEDS_SERVER: &str =
 
 const NOT_CHECKED: &str = "its connection is not checked, because that needs the role `write`";
 
+/// Gives the sources without `every` the default of their connection.
+pub(super) fn fill_periods(app: &App, file: &mut Definitions) {
+    for source in file.views.iter_mut().filter_map(|view| view.source.as_mut()) {
+        if source.every.is_none() && source.table.is_some() && !app.is_embedded() {
+            source.every = app.sources().default_period(&file.project, &source.connection).map(str::to_owned);
+        }
+    }
+}
+
 /// Checks that this server can read the sources of a file. An embedded store has no connections, and reads none.
 pub(super) fn check(app: &App, file: &Definitions) -> Result<()> {
     for view in file.views.iter().filter(|_| !app.is_embedded()) {

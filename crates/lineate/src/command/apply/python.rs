@@ -119,7 +119,7 @@ impl PythonDefinitions {
 }
 
 /// The interpreter of the virtual environment that has this program, and so its package. Otherwise the first one on the `PATH`.
-fn default_interpreter() -> Option<PathBuf> {
+pub(in crate::command) fn default_interpreter() -> Option<PathBuf> {
     let program = std::env::current_exe().and_then(std::fs::canonicalize).ok();
     let beside = program.as_deref().and_then(Path::parent);
     let own = beside.filter(|directory| directory.with_file_name("pyvenv.cfg").is_file()).map(Path::to_owned);

@@ -18,7 +18,7 @@ use crate::{error::Error, local_path};
 
 /// The largest configuration file, in bytes.
 const FILE_BYTES: u64 = 256 * 1024;
-const SETTINGS: [&str; 19] = [
+const SETTINGS: [&str; 20] = [
     "data_dir",
     "listen",
     "resp",
@@ -37,6 +37,7 @@ const SETTINGS: [&str; 19] = [
     "telemetry",
     "alerts",
     "connections",
+    "python",
     "oidc",
 ];
 /// Settings of format 2 that have no effect any more. They are accepted, but not suggested.
@@ -102,6 +103,9 @@ pub(super) struct File {
     pub(super) alerts: Vec<Alert>,
     /// The object stores, directories, clusters of Kafka and databases that the sources of views read. Use the same on all nodes.
     pub(super) connections: Vec<Connection>,
+    /// The path of the Python that reads the tables of `database: sql` and `iceberg`. Also `LINEATE_PYTHON`. Default: that of the virtual
+    /// environment with this program, or else the first one on the `PATH`.
+    pub(super) python: Option<PathBuf>,
     /// The providers of OpenID Connect with which people and workloads sign in. Use the same on all nodes.
     pub(super) oidc: Vec<Provider>,
 }

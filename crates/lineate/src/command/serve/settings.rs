@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     cli::Global,
+    command::apply::default_interpreter,
     error::Error,
     objects::{self, ObjectSettings},
     signing, telemetry,
@@ -44,6 +45,11 @@ pub(super) struct Settings {
 
 /// Looks up an environment variable. An empty one counts as unset.
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The Python for readers. Its path is absolute, because they start in a directory of their own.
+fn interpreter(named: Option<PathBuf>) -> Option<PathBuf> {
+    std::path::absolute(named.or_else(default_interpreter)?).ok()
+}
 
 /// Combines options, environment, file and defaults.
 ///
@@ -77,6 +83,7 @@ pub(super) fn resolve(
         telemetry,
         alerts,
         connections,
+        python,
         oidc,
     } = path.as_deref().map(file::read).transpose()?.unwrap_or_default();
 
@@ -147,7 +154,10 @@ pub(super) fn resolve(
         nodes_file,
         allowed_hosts: hosts(arguments, variable("LINEATE_ALLOWED_HOSTS"), allowed_hosts)?,
         alerts: alerts.into_iter().zip(1..).map(webhook).collect::<Result<_, _>>()?,
-        connections: super::connections::resolve(connections)?,
+        connections: super::connections::resolve(
+            connections,
+            interpreter(variable("LINEATE_PYTHON").map(PathBuf::from).or(python)).as_deref(),
+        )?,
         providers: super::oidc::resolve(oidc)?,
         has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {

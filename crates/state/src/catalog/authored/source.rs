@@ -35,13 +35,13 @@ pub struct Source {
     pub topic: Option<String>,
     /// How the messages of the topic are encoded. Default: `json`.
     pub format: Option<MessageFormat>,
-    /// A table or view of PostgreSQL, such as `public.accounts`.
+    /// A table or view of a database or of Iceberg, such as `public.accounts`.
     pub table: Option<String>,
     /// The timestamp column that says when a row of the table was last changed. Without it, each period reads a whole snapshot.
     pub cursor: Option<String>,
     /// The directory of a Delta table below the URL of the connection.
     pub delta: Option<String>,
-    /// How often files and tables are looked at. Default: `1m`.
+    /// How often files and tables are looked at. Default: `1m`, and `1h` for warehouses and Iceberg.
     pub every: Option<String>,
     /// How old a cursor value must be before its row is read. Default: `1m`.
     pub settle: Option<String>,

@@ -1,0 +1,1 @@
+"""Reads one table for a server. `docs/design/sources.md` has the protocol."""
