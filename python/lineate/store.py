@@ -63,6 +63,7 @@ from .errors import (
     NotFoundError,
     ResourceExhaustedError,
     ServerTooOldError,
+    UnavailableError,
     WrongTypeError,
     check_texts,
     unexpected,
@@ -256,6 +257,8 @@ class Store:
             InvalidError: A definition is wrong, or needs rows that the store lacks, as a new `View` does.
         """
         check_texts(time=time, mode=mode)
+        if isinstance(labels, Definition):
+            raise unexpected(labels, "the labels first, as in `store.preview(labels, service)`")
         name = "" if service is None else _name(service)
         has_yaml = not all(isinstance(one, Definition) for one in definitions)
         if not has_yaml and not any(isinstance(one, Service) and one.name == name for one in definitions):
@@ -427,12 +430,11 @@ class Store:
                 file.upload_id = upload.upload_id
 
         with contextlib.ExitStack() as stack:
-            if request.unconfirmed:
-                # After a confirmation, the rows are sent again.
-                sources = [rereadable(one, stack) for one in sources]
-            uploads = stack.enter_context(self._client.uploads(sources, on_progress))
+            # After a confirmation, the rows are sent again.
+            to_send = [rereadable(one, stack) for one in sources] if request.unconfirmed else sources
+            uploads = stack.enter_context(self._client.uploads(to_send, on_progress))
             request.files.extend(_wire.IngestFile(name=sent.source.name, hash=sent.hash) for sent in uploads)
-            request.run = self._run_of(data, request.view)
+            request.run = self._run_of(data, sources, request.view)
             send = functools.partial(self._client.change, uploads=uploads, fill=fill, on_progress=on_progress)
             with advising(data):
                 report = send("Store.Ingest", request)
@@ -554,7 +556,7 @@ class Store:
             reference, sources = self._client.reference(_name(view)), _sources(values, name, on_progress)
             options = self._client.file_options(files)
             wanted = _wire.FillValuesRequest(view=reference, columns=columns, strict=bool(strict), file_options=options)
-            wanted.run = self._run_of(values, reference)
+            wanted.run = self._run_of(values, sources, reference)
             with advising(values):
                 filled = _send_files(self._client, "Store.FillValues", wanted, sources, on_progress)
             warn(filled.notices, _unmatched(filled))
@@ -717,7 +719,9 @@ class Store:
         max_staleness_us = 0 if stale is None else min(duration_us(stale), _LONGEST_STALENESS_US)
         if not max_staleness_us:  # Otherwise, the lookup must not wait for a leader.
             self._edits.warn_if_edited(service)
-        name = looked_up(self._client, service.node if isinstance(service, Model) else _name(service))
+        named = service.node if isinstance(service, Model) else _service_name(service, "get(service, entities)")
+        name = looked_up(self._client, named)
+        _check_entities(entities)
         request, sent = features_request(name, entities, at_us, mode, self._typed)
         try:
             return self._recorded(self._look_up(request, sent, max_staleness_us)._asked_at(at_us))
@@ -811,10 +815,12 @@ class Store:
         `snapshot`, or after a minute without a finished period, the labels get older values, and a warning names the
         missing periods.
         """
-        check_texts(time=time, mode=mode, split=split)
+        check_texts(time=time, mode=mode)
+        if not isinstance(split, str | None):
+            raise unexpected(split, 'text for `split`, such as "time:2024-06-01" or "key:80,20"')
+        service_name = self._client.reference(_service_name(service, "training_set(labels, service)"))
         self._edits.warn_if_edited(service)
         sources = _label_sources(labels, lambda: self._describe("service", _name(service)).service, time, on_progress)
-        service_name = self._client.reference(_name(service))
         request = _wire.CreateDatasetRequest(
             name=self._client.reference(name or service_name.partition("@")[0]),
             service=service_name,
@@ -840,7 +846,7 @@ class Store:
                 request.further_spines.extend(
                     _wire.SpineFile(upload_id=sent.hash, name=sent.source.name) for sent in uploads[1:]
                 )
-                request.run = self._run_of(labels, name if name and "/" in name else service_name)
+                request.run = self._run_of(labels, sources, name if name and "/" in name else service_name)
                 made = self._client.change(
                     "Datasets.Create", request, uploads=uploads, fill=fill, on_progress=on_progress
                 )
@@ -920,25 +926,25 @@ class Store:
         run = runs.active(self)
         return run.id if run else ""
 
-    def _run_of(self, data: Data, target: str) -> str:
+    def _run_of(self, data: Data, sources: list[Source], target: str) -> str:
         """The run that makes a load or a training set of some data. A read of views is recorded first: as an input of
         the active run, or else as that run."""
-        rows, run = _queries.view_rows_of(data), runs.active(self)
-        if rows is None:
+        read, query, run = _queries.view_rows_in(sources), _queries.query_of(data), runs.active(self)
+        if not read:
             return self._run_id()
 
         # A query that cannot be recorded is refused. Other rows are taken with a warning.
-        inputs, is_query = _queries.inputs_in(self._client, rows), isinstance(rows, flight.Query)
+        inputs = [one for rows in read for one in _queries.inputs_in(self._client, rows)]
         if run:
-            if is_query:
-                run.inputs(rows)
+            if query is not None:
+                run.inputs(query)
             else:
                 run._has_read(inputs)
             return run.id
         try:
             return _queries.record(self._client, inputs, target, "").run_id if inputs else ""
         except _queries.REFUSALS as error:
-            if is_query:
+            if query is not None:
                 raise
             warn((), [f"the lineage of `{target}` lacks where these rows were read: {error.message}"])
             return ""
@@ -1250,7 +1256,11 @@ def open_store(
         raise unexpected(directory, "the path of a directory")
     if not os.fspath(directory):
         raise InvalidError("the path of the store is empty; name a directory")
-    local_path(directory)
+    if local_path(directory).is_file():
+        raise UnavailableError(
+            f"`{directory}` is a file, but `lineate.open` takes the directory of a store, and `store.ingest` loads "
+            "files; if `from lineate import *` has hidden Python's own `open`, write `import lineate` instead"
+        )
     server = Server(os.fspath(directory), settings_of(connections))
     if connections and not server.is_own:
         warn((), [f"a server has {directory} open already, and keeps its own `connections` as long as it runs"])
@@ -1355,6 +1365,20 @@ def _name(definition: str | View | Aggregates | Service) -> str:
     if not isinstance(definition, str | View | Aggregates | Service):
         raise unexpected(definition, "a view or a service, or its name")
     return definition if isinstance(definition, str) else definition.name
+
+
+def _service_name(service: str | Service, call: str) -> str:
+    """The error shows the call, because the usual mistakes are swapped arguments and a list of features."""
+    if not isinstance(service, str | View | Aggregates | Service):
+        raise unexpected(service, f"an applied `Service` or its name, as in `store.{call}`")
+    return _name(service)
+
+
+def _check_entities(entities: object) -> None:
+    """Checks that the keys of a lookup have names."""
+    first = entities[0] if isinstance(entities, list | tuple) and entities else entities
+    if isinstance(first, str | int):
+        raise unexpected(entities, 'keys with their names, such as {"user_id": 7} or {"user_id": [7, 8]}')
 
 
 def _versioned(message: Any) -> str:

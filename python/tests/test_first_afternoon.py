@@ -1,11 +1,13 @@
 """Plans, warnings and errors that a new user meets, and whether their advice works."""
 
+import re
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import lineate
 import pandas as pd
 import pytest
+from lineate.errors import in_python
 from program import Lineate
 
 DAY = datetime(2017, 1, 1, 9, 30, tzinfo=UTC)
@@ -96,3 +98,41 @@ def test_a_passed_monitor_shows_its_metric():
     ]
     result = lineate.CheckResult("main", "model:m@live", "passed", *[None] * 4, "", findings, [], *[None] * 3, "")
     assert str(result).splitlines() == ["passed: model:m@live", "  auc 0.716", "1 passed"]
+
+
+@pytest.mark.parametrize(
+    ("mistake", "advice"),
+    [
+        (lambda store: store.training_set("s", LABELS), "`store.training_set(labels, service)`"),
+        (lambda store: store.training_set(LABELS, ["posts.kind"]), "an applied `Service` or its name"),
+        (lambda store: store.training_set(LABELS, "s", split=0.2), '"key:80,20"'),
+        (lambda store: store.preview(lineate.Service("s", ["posts.*"]), LABELS), "`store.preview(labels, service)`"),
+        (lambda store: store.get({"id": 1}, "s"), "`store.get(service, entities)`"),
+        (lambda store: store.get("s", 1), '{"user_id": 7}'),
+        (lambda store: store.get("s", ["a", "b"]), '{"user_id": [7, 8]}'),
+    ],
+)
+def test_a_wrong_argument_gets_an_example(shared, mistake, advice):
+    with pytest.raises(lineate.WrongTypeError, match=re.escape(advice)):
+        mistake(shared)
+
+
+def test_a_file_is_not_opened_as_a_store(tmp_path):
+    (tmp_path / "sales.csv").write_text("id\n1\n")
+    with pytest.raises(lineate.UnavailableError, match=r"is a file.*`store.ingest` loads.*Python's own `open`"):
+        lineate.open(tmp_path / "sales.csv")
+
+
+@pytest.mark.parametrize(
+    ("command", "call"),
+    [
+        ("`lineate refresh --outdated`", "`store.refresh_outdated()`"),
+        ("`lineate withdraw load:l2`", '`store.withdraw("load:l2")`'),
+        ("`lineate fill shop/sales --values FILE`", '`store.fill("shop/sales", values=...)`'),
+        ("`lineate ingest --replace LOAD`", "`store.ingest(..., replace=LOAD)`"),
+        ("write it again with `--replace`", "write it again with `replace`"),
+        ("with `--at` for a past time", "with `at` for a past time"),
+    ],
+)
+def test_advice_for_the_command_line_becomes_python(command, call):
+    assert in_python(command) == call
