@@ -91,6 +91,19 @@ def test_what_a_run_loads_leads_to_the_file_that_it_read(shared, job, route):
     assert_reaches_the_file(shared, job)
 
 
+@pytest.mark.parametrize("container", [iter, list])
+def test_queries_that_are_chunks_of_a_load_lead_to_the_file_without_a_run(shared, job, container):
+    queries = [shared.sql(f"SELECT id, at, score FROM {job.reviews} WHERE id = {key}") for key in (1, 2)]
+    assert shared.ingest(job.mood, container([SCORES[:0], *queries])) == 2
+    assert_reaches_the_file(shared, job)
+
+
+def test_queries_that_are_chunks_of_labels_lead_to_the_file_without_a_run(shared, job):
+    statement = f"SELECT id, now() AS event_timestamp, score FROM {job.reviews} WHERE id = "
+    training = shared.training_set((shared.sql(f"{statement}{key}") for key in (1, 2)), job.mood)
+    assert job.load.node in loads_behind(shared, training)
+
+
 @pytest.mark.parametrize("route", ["sql", "history", "batch"])
 def test_the_asynchronous_client_records_its_reads(shared, job, route):
     async def compute():
