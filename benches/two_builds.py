@@ -50,6 +50,7 @@ DATED_VIEWS = {"column": "known_at", "delay": "at + 1s"}
 """The `created_time` of each kind of view."""
 LEAKING_VIEWS = ("no_rule", "later_time", "open_period", "restated")
 LABEL_COUNTS = (20_000, 2_000_000)
+SCHEDULED_DAYS, SCHEDULED_KEYS = 20, 5_000
 
 
 @dataclass(frozen=True)
@@ -399,7 +400,10 @@ def compare_sums(servers: list[Server], pairs: int) -> None:
 
 
 def add_leaking_views(directory: Path) -> None:
-    """Adds a service for each rule that reads rows, one for a view that no rule reads, and one for all of them."""
+    """Adds a service for each rule that reads rows, one for a view that no rule reads, and one for all of them.
+
+    A further one has a derived view, whose labels are searched for missing refreshes.
+    """
     file = directory / "definitions.yaml"
     definitions = json.loads(file.read_text())
     definitions["entities"].append({"name": "customer", "keys": [{"name": "customer", "type": "int64"}]})
@@ -409,6 +413,11 @@ def add_leaking_views(directory: Path) -> None:
         definitions["views"].append({"name": name, "entity": "customer", "event_time": "at", "features": features})
         definitions["services"].append({"name": name, "features": [f"{name}.amount"]})
     definitions["services"].append({"name": "together", "features": [f"{name}.amount" for name in LEAKING_VIEWS]})
+    definitions["services"].append({"name": "scheduled", "features": ["scheduled.amount"]})
+    since = time.strftime("%Y-%m-%d", time.gmtime(time.time() - SCHEDULED_DAYS * DAY_US / 1e6))
+    query = f"SELECT CAST(id AS BIGINT) AS customer, f0 AS amount FROM v WHERE CAST(id AS BIGINT) < {SCHEDULED_KEYS}"
+    refresh = {"every": "1d", "since": since}
+    definitions["views"].append({"name": "scheduled", "entity": "customer", "sql": query, "refresh": refresh})
     file.write_text(json.dumps(definitions))
 
 
@@ -432,11 +441,16 @@ def compare_leaks(old: Server, new: Server, pairs: int) -> None:
         stores = {one: connections.enter_context(lineate.connect(f"127.0.0.1:{one.port}")) for one in (old, new)}
         for store, (view, columns) in itertools.product(stores.values(), loads):
             store.ingest(view, pa.table(columns))
+        for store in stores.values():
+            while len(store.history("scheduled").to_arrow()) <= SCHEDULED_DAYS * SCHEDULED_KEYS:
+                time.sleep(1)
 
         print("| service | labels | old, s | new, s | added, s (quartiles) | allowed, s |")
         print("|---|---:|---:|---:|---:|---:|")
-        for count, service in itertools.product(LABEL_COUNTS, (*LEAKING_VIEWS, "together")):
+        for count, service in itertools.product(LABEL_COUNTS, (*LEAKING_VIEWS, "together", "scheduled")):
             at = pa.array(START_US + chance.integers(365 * DAY_US, size=count), utc)
+            if service == "scheduled":
+                at = pa.array(time.time_ns() // 1000 - chance.integers(SCHEDULED_DAYS * DAY_US, size=count), utc)
             labels = pa.table({"customer": chance.integers(KEYS, size=count), "event_timestamp": at})
             seconds: dict[Server, list[float]] = {old: [], new: []}
             for turn in range(pairs + 1):

@@ -165,6 +165,12 @@ impl Planner<'_> {
         let created_time = created_time(authored, &mut sources)?;
         let columns = entity.keys.iter().map(|key| &key.name).chain([&authored.event_time]);
         let columns = columns.chain(&created_time).chain(features.iter().map(|feature| &feature.name));
+        if created_time.as_ref() == Some(&authored.event_time) {
+            return Err(Error::Invalid(format!(
+                "`created_time` names the event time; if rows are known at once, write `created_time: {} + 0s`",
+                authored.event_time
+            )));
+        }
         check_unique("column", columns)?;
         Ok(ViewDefinition {
             id: self.catalog.next_view(),
