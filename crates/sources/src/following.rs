@@ -230,7 +230,12 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
     let (mut used, mut identifying) = (BTreeSet::from([vec![DELETED.to_owned()]]), BTreeSet::new());
     let mut ids: Vec<Vec<String>> = Vec::new();
     let mut created_time: Vec<Vec<String>> = Vec::new();
+    let mut feature_types: Vec<(Vec<String>, DataType)> = Vec::new();
     for view in views {
+        for feature in &view.features {
+            let names = in_data(view, std::iter::once(&feature.name));
+            feature_types.extend(names.into_iter().map(|names| (names, feature.data_type.clone())));
+        }
         let features = view.features.iter().map(|feature| &feature.name);
         used.extend(in_data(view, keys_and_time(view).chain(&view.created_time).chain(features)));
         identifying.extend(in_data(view, keys_and_time(view)));
@@ -261,6 +266,7 @@ pub(crate) fn columns(views: &[&ViewDefinition]) -> Columns {
             let named = view.files.as_ref().and_then(|files| files.time_zone.clone());
             named.or_else(|| view.naive_times_are_utc.then(|| "UTC".to_owned()))
         }),
+        feature_types,
         ids,
         created_time,
         has_delay: views.iter().any(|view| view.known_after().is_some()),

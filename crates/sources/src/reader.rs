@@ -95,6 +95,8 @@ pub struct Columns {
     pub file_options: lineate_types::FileOptions,
     /// The zone of its times that have none, if it states one.
     pub zone: Option<String>,
+    /// The features of all versions with their types, the newest version first.
+    pub feature_types: Vec<(Vec<String>, lineate_types::DataType)>,
     /// What tells its rows apart.
     pub identity: Identity,
     /// Whether the event time of all versions is that of the envelope.

@@ -74,10 +74,10 @@ impl Task {
                 sleep(TICK).await;
                 continue;
             };
-            let why = self.without_secrets(&why);
+            let (why, longest) = (self.without_secrets(&why), self.longest_pause(last.as_ref()));
             self.observe(|seen| {
                 let before = seen.failure.take();
-                pause = if before.is_some() { LONGEST_PAUSE.min(2 * pause) } else { FIRST_PAUSE };
+                pause = if before.is_some() { longest.min(2 * pause) } else { FIRST_PAUSE };
                 if before.is_none() {
                     // The error can quote a row, so it is only in the status.
                     tracing::warn!(project = %self.project, view = %self.view, "a source is retrying; `lineate source status` says why");
@@ -85,6 +85,16 @@ impl Task {
                 seen.failure = Some((why, before.map_or_else(Instant::now, |(_, since)| since)));
             });
             self.pause(pause).await;
+        }
+    }
+
+    /// Each attempt at a warehouse can be a query that costs money, so its pauses grow up to its period.
+    fn longest_pause(&self, source: Option<&Source>) -> Duration {
+        match source {
+            Some(source) if self.connections.is_read_by_python(&self.project, &source.connection) => {
+                LONGEST_PAUSE.max(Duration::from_micros(source.every.0.unsigned_abs()))
+            }
+            _ => LONGEST_PAUSE,
         }
     }
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 import pyarrow as pa
 from pyiceberg.catalog import load_catalog
@@ -44,20 +44,25 @@ class IcebergTable:
 
     def __init__(self, opening: Opening) -> None:
         guard = {"py-io-impl": f"{__name__}.{GuardedFileIO.__name__}", _DIRECTORY: opening.directory or ""}
-        catalog = load_catalog(opening.connection, **(opening.options | guard))
+        # A catalog in SQL would create its tables if it finds none.
+        catalog = load_catalog(opening.connection, **({"init_catalog_tables": "false"} | opening.options | guard))
         trusted = {**catalog.properties, **guard}
+        offered: dict[str, str] = {}
+
+        def file_io(properties: Mapping[str, str] = {}, location: str | None = None) -> GuardedFileIO:
+            offered.update(properties)
+            return GuardedFileIO(trusted)
+
         # A catalog would give this method the properties of the table, which can name a module to import.
         if not hasattr(catalog, "_load_file_io"):
             raise ReadError("this release of PyIceberg is not supported; run `pip install './python[iceberg]'`")
-        setattr(catalog, "_load_file_io", lambda *_, **__: GuardedFileIO(trusted))  # noqa: B010
+        setattr(catalog, "_load_file_io", file_io)  # noqa: B010
         self._table = catalog.load_table(opening.table)
 
-        # A catalog can hand out credentials for the table. Some also repeat its properties.
+        # What the catalog has added to the table's own properties are the credentials that it hands out.
         own = self._table.metadata.properties
         handed_out = {
-            name: value
-            for name, value in self._table.config.items()
-            if own.get(name) != value and not name.endswith("-impl")
+            name: value for name, value in offered.items() if own.get(name) != value and not name.endswith("-impl")
         }
         root = _root(self._table.location(), self._table.metadata_location)
         self._table.io = GuardedFileIO({**trusted, **handed_out, **guard, _TABLE: root})

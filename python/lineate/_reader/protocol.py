@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import queue
+import shutil
 import struct
 import sys
 import threading
 import urllib.parse
 from collections.abc import Iterator
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, NoReturn
 
 import pyarrow as pa
 
@@ -24,13 +26,14 @@ _EXTRAS = {"sqlalchemy": "sql", "pyiceberg": "iceberg"}
 
 def serve() -> None:
     """Answers the two requests of one reading, and ends the process."""
-    # Whatever a driver prints from here on, also in C, goes to the standard error.
     sys.stdout.flush()
     output = os.fdopen(os.dup(1), "wb")
-    os.dup2(2, 1)
     output.write(_GREETING)
     requests = _requests()
     opening = Opening(**requests.get())
+    # What a driver prints, also in C, must not damage a frame, and can have a password in any spelling.
+    for printed in (1, 2):
+        os.dup2(os.open(os.devnull, os.O_WRONLY), printed)
 
     try:
         table = _open(opening)
@@ -42,10 +45,18 @@ def serve() -> None:
                 _send(output, b"R", stream)
         trailer = {"rows": rows, "origin": table.origin, "greatest_cursor": table.greatest_cursor}
         _send(output, b"E", json.dumps(trailer).encode())
-    except Exception as error:  # Drivers raise classes of their own.
+    except BaseException as error:  # Drivers raise classes of their own, or call `sys.exit`.
         _send(output, b"F", _without_passwords(_describe(error), opening).encode(errors="replace"))
-    # A driver's threads must not keep the process.
-    os._exit(0)
+    _end(0)
+
+
+def _end(code: int) -> NoReturn:
+    """A driver's threads must not keep the process. A server that was killed cannot remove the private directory."""
+    directory = os.environ.get("TMPDIR", "")
+    with contextlib.suppress(OSError):
+        if os.path.basename(directory).startswith("lineate-reader-") and os.path.samefile(directory, os.curdir):
+            shutil.rmtree(directory, ignore_errors=True)
+    os._exit(code)
 
 
 def _requests() -> queue.Queue[dict[str, Any]]:
@@ -60,7 +71,7 @@ def _requests() -> queue.Queue[dict[str, Any]]:
             for line in lines:
                 requests.put(json.loads(line))
         finally:
-            os._exit(1)
+            _end(1)
 
     threading.Thread(target=follow, daemon=True).start()
     return requests
@@ -90,12 +101,15 @@ def _streams(batch: pa.RecordBatch) -> Iterator[pa.Buffer]:
 
 
 def _send(output: BinaryIO, kind: bytes, content: bytes | pa.Buffer) -> None:
-    output.write(kind + struct.pack("<I", len(content)))
-    output.write(content)
-    output.flush()
+    try:
+        output.write(kind + struct.pack("<I", len(content)))
+        output.write(content)
+        output.flush()
+    except BrokenPipeError:
+        _end(1)
 
 
-def _describe(error: Exception) -> str:
+def _describe(error: BaseException) -> str:
     if isinstance(error, ReadError):
         return str(error)
     if isinstance(error, ModuleNotFoundError) and error.name:
@@ -117,7 +131,7 @@ def _without_passwords(message: str, opening: Opening) -> str:
         if is_url:
             address, _, query = rest.partition("?")
             password = rest.rpartition("@")[0].partition(":")[2] if "@" in address or "@" in query else ""
-            secrets += [value, password, urllib.parse.unquote(password)]
+            secrets += [password, urllib.parse.unquote(password)]
             secrets += [one for name, one in urllib.parse.parse_qsl(query) if _is_secret(name)]
     for secret in sorted(filter(None, secrets), key=len, reverse=True):
         message = message.replace(secret, "***")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
@@ -12,9 +11,11 @@ import pyarrow.compute as pc
 import sqlalchemy
 
 from .tables import Opening, ReadError, Selection
+from .values import column, for_feature, is_text
 
 _UTC = pa.timestamp("us", "UTC")
 _ROWS_AT_ONCE = 16_384
+_DAY_US = 86_400_000_000
 _MYSQL = ("mysql", "mariadb")
 _MYSQL_TIMESTAMP = 7
 """The code of the type whose values MySQL returns in the zone of the session."""
@@ -29,7 +30,9 @@ class SqlTable:
         others = {name: value for name, value in opening.options.items() if name != "uri"}
         try:
             url = sqlalchemy.make_url(opening.options["uri"]).update_query_dict(others)
-            engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool)
+            # A driver that parsed JSON would return the document `"1"` as the text of the document `1`.
+            parsing = {"json_deserializer": _as_written} if url.get_backend_name() == "postgresql" else {}
+            engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, **parsing)
         except sqlalchemy.exc.NoSuchModuleError as error:
             dialect = str(error).rpartition(":")[2]
             raise ReadError(f"SQLAlchemy has no dialect `{dialect}`; install its package with `pip install`") from None
@@ -45,7 +48,7 @@ class SqlTable:
         nothing = sqlalchemy.select(sqlalchemy.literal_column("*")).select_from(self._table).where(sqlalchemy.false())
         with self._connection.execute(nothing) as result:
             self.columns = list(result.keys())
-            codes = [column[1] for column in result.cursor.description] if self._is_mysql else []
+            codes = [described[1] for described in result.cursor.description] if self._is_mysql else []
         self._in_utc = {name for name, code in zip(self.columns, codes) if code == _MYSQL_TIMESTAMP}  # noqa: B905
         self.origin = ""
         self.greatest_cursor: int | None = None
@@ -59,11 +62,15 @@ class SqlTable:
             statement = statement.where(*conditions).order_by(sqlalchemy.column(selection.cursor))
         self.origin = _abridged(" ".join(str(statement.compile(self._connection)).split()))
 
-        for batch in self._batches(statement, names, min(selection.most_rows, _ROWS_AT_ONCE)):
-            columns = [batch[name] for name in selection.columns]
+        for batch in self._batches(statement, names, selection):
+            columns = [for_feature(name, batch[name], selection.types.get(name, "")) for name in selection.columns]
+            rows = pa.record_batch(columns, selection.columns)
             if selection.cursor:
-                columns.append(_in_utc(batch[selection.cursor], selection.cursor, selection.zone))
-            yield pa.record_batch(columns, [*selection.columns, *(["cursor"] if selection.cursor else [])])
+                times = _in_utc(batch[selection.cursor], selection.cursor, selection.zone)
+                rows = pa.record_batch([*columns, times], [*selection.columns, "cursor"])
+                if selection.range:
+                    rows = rows.filter(_is_within(times, selection.range))
+            yield rows
 
     def _conditions(self, name: str, wanted: dict[str, int | None], zone: str | None) -> list[Any]:
         """Those for a range of the cursor. Its greatest value tells how the bounds must be written."""
@@ -71,21 +78,26 @@ class SqlTable:
         greatest = self._connection.scalar(sqlalchemy.select(sqlalchemy.func.max(cursor)).select_from(self._table))
         if greatest is None:
             return [sqlalchemy.false()]
-        values = _as_times(self._column(name, [greatest]), name)
-        self.greatest_cursor = _in_utc(values, name, zone)[0].value
-        has_zone = values.type.tz is not None
+        stored = self._column(name, [greatest], "")
+        self.greatest_cursor = _in_utc(stored, name, zone)[0].value
+        first, last = wanted["from"], wanted["to"]
 
-        def bound(micros: int) -> Any:
+        def bound(micros: int, days_beyond: int) -> Any:
+            if is_text(stored.type):
+                # Only its date sorts alike in all spellings and offsets. `read` leaves out the surplus.
+                day = datetime.date(1970, 1, 1) + datetime.timedelta(days=micros // _DAY_US + days_beyond)
+                return sqlalchemy.literal(day.isoformat())
+            has_zone = stored.type.tz is not None
             time = pa.array([micros], pa.timestamp("us", "UTC" if has_zone else zone))
             is_aware = has_zone and not self._is_mysql
             value = (time if is_aware else pc.local_timestamp(time))[0].as_py()
             return sqlalchemy.literal(value, sqlalchemy.DateTime(timezone=is_aware))
 
-        first, last = wanted["from"], wanted["to"]
-        conditions = [] if last is None else [cursor <= bound(last)]
-        return conditions if first is None else [*conditions, cursor >= bound(first)]
+        conditions = [] if last is None else [cursor <= bound(last, 2)]
+        return conditions if first is None else [*conditions, cursor >= bound(first, -1)]
 
-    def _batches(self, statement: Any, names: list[str], rows_at_once: int) -> Iterator[pa.RecordBatch]:
+    def _batches(self, statement: Any, names: list[str], selection: Selection) -> Iterator[pa.RecordBatch]:
+        rows_at_once = min(selection.most_rows, _ROWS_AT_ONCE)
         # With a cursor on the server, SQLAlchemy fetches ahead, so its rows must not be taken from the driver.
         is_streamed = self._connection.dialect.supports_server_side_cursors
         with self._connection.execution_options(stream_results=is_streamed).execute(statement) as result:
@@ -96,18 +108,13 @@ class SqlTable:
                 return
             while rows := result.fetchmany(rows_at_once):
                 columns = zip(names, zip(*rows, strict=True), strict=True)
-                yield pa.record_batch([self._column(name, values) for name, values in columns], names)
+                arrays = [self._column(name, values, selection.types.get(name, "")) for name, values in columns]
+                yield pa.record_batch(arrays, names)
 
-    def _column(self, name: str, values: Sequence[Any]) -> pa.Array:
-        """Values that have no common type become text. The view then converts or rejects each of them."""
+    def _column(self, name: str, values: Sequence[Any], feature_type: str) -> pa.Array:
         if name in self._in_utc:
             values = [one.replace(tzinfo=datetime.timezone.utc) if _is_time(one) else one for one in values]
-        if not isinstance(next((one for one in values if one is not None), None), dict):
-            try:
-                return pa.array(values)
-            except (pa.ArrowException, OverflowError, TypeError):
-                pass
-        return pa.array([_text(one) for one in values], pa.string())
+        return column(name, values, feature_type)
 
 
 def _arrow_chunks(cursor: Any, rows_at_once: int) -> Iterable[pa.Table | pa.RecordBatch] | None:
@@ -132,7 +139,7 @@ def _as_times(values: pa.Array, name: str) -> pa.Array:
         return values.cast(pa.timestamp("us", values.type.tz), safe=False)
     if pa.types.is_null(values.type):
         return values.cast(_UTC)
-    if pa.types.is_string(values.type) or pa.types.is_large_string(values.type):
+    if is_text(values.type):
         for time_type in (pa.timestamp("us"), _UTC):
             try:
                 return values.cast(time_type)
@@ -149,9 +156,8 @@ def _in_utc(values: pa.Array, name: str, zone: str | None) -> pa.Array:
     times = _as_times(values, name)
     if times.type.tz is None:
         if zone is None:
-            raise ReadError(
-                f"the cursor `{name}` has no time zone; give the view `naive_times: utc`, or a `time_zone` in its `files`"
-            )
+            advice = "give the view `naive_times: utc`, or a `time_zone` in its `files`"
+            raise ReadError(f"the cursor `{name}` has no time zone; {advice}")
         times = pc.assume_timezone(times, zone, ambiguous="latest", nonexistent="latest")
     return times.cast(_UTC)
 
@@ -160,12 +166,14 @@ def _is_time(value: object) -> bool:
     return isinstance(value, datetime.datetime)
 
 
-def _text(value: object) -> str | None:
-    if value is None or isinstance(value, str):
-        return value
-    if isinstance(value, (dict, list)):
-        return json.dumps(value, default=str)
-    return value.isoformat() if isinstance(value, datetime.date) else str(value)
+def _is_within(times: pa.Array, wanted: dict[str, int | None]) -> pa.Array:
+    micros, first, last = times.cast(pa.int64()), wanted["from"], wanted["to"]
+    is_within = pc.is_valid(micros) if last is None else pc.less_equal(micros, last)
+    return is_within if first is None else pc.and_(is_within, pc.greater_equal(micros, first))
+
+
+def _as_written(document: str | bytes) -> str:
+    return document if isinstance(document, str) else bytes(document).decode()
 
 
 def _abridged(statement: str, most: int = 400) -> str:

@@ -32,6 +32,8 @@ class Selection:
     """The second request of the server."""
 
     columns: list[str]
+    types: dict[str, str]
+    """Those of the features that are whole columns, as a definition writes them."""
     cursor: str | None
     """If set, each batch has its values in UTC as a further, last column."""
     zone: str | None

@@ -49,7 +49,7 @@ pub(super) struct Child {
     process: process::Child,
     requests: ChildStdin,
     frames: Receiver<io::Result<(u8, Vec<u8>)>>,
-    /// Gets the last line of its standard error when that ends.
+    /// Gets the last line of its standard error when that ends. The child closes it before it loads a driver.
     last_words: Receiver<String>,
     _directory: TempDir,
 }
@@ -132,7 +132,12 @@ impl Child {
         if last_words.contains("No module named") {
             return Failure::Outage(format!("its reader in Python does not start: {last_words}; {INSTALL}"));
         }
-        let said = if last_words.is_empty() { last_words } else { format!(": {last_words}") };
+        // The signal does not change the status of a process that has ended.
+        let status = self.process.kill().and_then(|()| self.process.wait());
+        let said = match status {
+            Ok(status) if last_words.is_empty() => format!(" ({status})"),
+            _ => format!(": {last_words}"),
+        };
         Failure::Outage(format!(
             "its reader in Python has ended before the last row, so nothing was written{said}"
         ))

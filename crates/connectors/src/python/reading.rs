@@ -39,6 +39,8 @@ struct Table {
 #[derive(Serialize)]
 struct Selection<'a> {
     columns: &'a [&'a str],
+    /// The types of the features that are whole columns. Many databases have no type for booleans, lists or maps.
+    types: BTreeMap<String, String>,
     /// If set, each batch has its values as a further, last column.
     cursor: Option<&'a str>,
     /// The zone of cursor values that have none.
@@ -146,8 +148,10 @@ impl<'a> Reading<'a> {
         sink: &mut Sink,
     ) -> Result<SentRows, Failure> {
         let columns: Vec<String> = self.selected().into_iter().map(str::to_owned).collect();
+        let types = self.feature_types();
         self.child.request(&Selection {
             columns: &columns.iter().map(String::as_str).collect::<Vec<_>>(),
+            types,
             cursor: self.cursor,
             zone: self.request.columns.zone.as_deref(),
             range,
@@ -217,6 +221,21 @@ impl<'a> Reading<'a> {
         }
         sent.rows += length as u64;
         Ok(())
+    }
+
+    /// For each column that is a feature: its type in the newest version that has it.
+    fn feature_types(&self) -> BTreeMap<String, String> {
+        let (names, mut types) = (self.names(), BTreeMap::new());
+        for (feature, data_type) in &self.request.columns.feature_types {
+            let path = feature.first().filter(|from| from.contains('.'));
+            for name in tables::selected(std::slice::from_ref(feature), &names) {
+                if path.is_none_or(|path| path.as_str() == name || !path.starts_with(name)) {
+                    types.entry(name.to_owned()).or_insert_with(|| data_type.to_string());
+                }
+            }
+        }
+        types.insert(tables::DELETED.to_owned(), "bool".to_owned());
+        types
     }
 
     fn names(&self) -> Vec<&str> {
