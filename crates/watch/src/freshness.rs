@@ -112,9 +112,11 @@ impl Mirror {
             Some(_) => stored.position.as_ref().and_then(last_comparison),
             None => caught_up_at.max(stored.complete_until),
         };
+        let is_iceberg =
+            stored.position.as_ref().is_some_and(|position| position.shown.starts_with("Iceberg"));
         let last_delivery = match (&source.origin, modified_at) {
-            (Origin::Table { .. }, _) => Delivery::Untimed,
-            (Origin::Delta { .. }, Some(time)) => Delivery::TableVersion(time),
+            (Origin::Table { .. }, None) if !is_iceberg => Delivery::Untimed,
+            (Origin::Table { .. } | Origin::Delta { .. }, Some(time)) => Delivery::TableVersion(time),
             (_, Some(time)) => Delivery::File(time),
             (_, None) if caught_up_at.is_some() => Delivery::Absent,
             (_, None) => Delivery::NotListed,

@@ -40,7 +40,7 @@ class GuardedFileIO(PyArrowFileIO):
 class IcebergTable:
     """A table, with the snapshot that was current when it was opened."""
 
-    greatest_cursor = None
+    greatest_cursor: int | None = None
 
     def __init__(self, opening: Opening) -> None:
         guard = {"py-io-impl": f"{__name__}.{GuardedFileIO.__name__}", _DIRECTORY: opening.directory or ""}
@@ -70,8 +70,9 @@ class IcebergTable:
         metadata = self._table.metadata
         self.columns = [field.name for field in self._table.schema().fields]
         self.state: str | None = f"{metadata.table_uuid} {metadata.current_snapshot_id} {metadata.current_schema_id}"
-        snapshot = metadata.current_snapshot_id
-        self.origin = "Iceberg table without a snapshot" if snapshot is None else f"Iceberg snapshot {snapshot}"
+        snapshot = metadata.current_snapshot()
+        self.written_at: int | None = 1_000 * (snapshot.timestamp_ms if snapshot else metadata.last_updated_ms)
+        self.origin = f"Iceberg snapshot {snapshot.snapshot_id}" if snapshot else "Iceberg table without a snapshot"
 
     def read(self, selection: Selection) -> Iterator[pa.RecordBatch]:
         """PyIceberg's own batch reader would load all files ahead."""

@@ -37,7 +37,8 @@ def serve() -> None:
 
     try:
         table = _open(opening)
-        _send(output, b"T", json.dumps({"columns": table.columns, "state": table.state}).encode())
+        described = {"columns": table.columns, "state": table.state, "written_at": table.written_at}
+        _send(output, b"T", json.dumps(described).encode())
         rows = 0
         for batch in table.read(Selection(**requests.get())):
             rows += batch.num_rows

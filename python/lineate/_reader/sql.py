@@ -24,7 +24,8 @@ _MYSQL_TIMESTAMP = 7
 class SqlTable:
     """A table or view, with the connection that reads it."""
 
-    state = None
+    state: str | None = None
+    written_at: int | None = None
 
     def __init__(self, opening: Opening) -> None:
         others = {name: value for name, value in opening.options.items() if name != "uri"}
@@ -71,6 +72,10 @@ class SqlTable:
                 if selection.range:
                     rows = rows.filter(_is_within(times, selection.range))
             yield rows
+
+    def close(self) -> None:
+        """A child need not call this, since it ends after one reading."""
+        self._connection.close()
 
     def _conditions(self, name: str, wanted: dict[str, int | None], zone: str | None) -> list[Any]:
         """Those for a range of the cursor. Its greatest value tells how the bounds must be written."""

@@ -49,6 +49,8 @@ class Table(Protocol):
     columns: list[str]
     state: str | None
     """Equal for equal contents, if the system can tell."""
+    written_at: int | None
+    """When it was last written, in microseconds since 1970, if the system can tell."""
     origin: str
     """For the lineage: the statement or the snapshot that `read` has read."""
     greatest_cursor: int | None

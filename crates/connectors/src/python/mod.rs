@@ -77,9 +77,11 @@ impl PythonTable<'_> {
             let (notices, state) = (reading.notices(), reading.state().map(str::to_owned));
             if state.is_none() || state != compared_state || has_view_changed(last, sink)? {
                 let sent = reading.send(None, last, sink)?;
-                let shown = format!("snapshot of {}", sent.time);
+                let origin = format!("{}, snapshot of {}: {}", request.source, sent.time, sent.origin);
+                // By the start of this text, `fresh` knows that the table says when it was written.
+                let shown = if state.is_some() { sent.origin } else { format!("snapshot of {}", sent.time) };
                 sink.commit(Commit {
-                    origin: format!("{}, {shown}: {}", request.source, sent.origin),
+                    origin,
                     position: tables::position(&SnapshotPosition { snapshot: sent.time.0 }, shown),
                     offsets: Offsets::new(),
                     snapshot: Some(sent.time),

@@ -33,6 +33,8 @@ struct Table {
     columns: Vec<String>,
     /// Equal for equal contents, if the system can tell.
     state: Option<String>,
+    /// When it was last written, in microseconds, if the system can tell.
+    written_at: Option<i64>,
 }
 
 /// The second request.
@@ -124,6 +126,9 @@ impl<'a> Reading<'a> {
             .into_iter()
             .map(|name| Field::new(name, arrow::datatypes::DataType::Null, true));
         sink.columns(Schema::new(fields.collect::<Vec<_>>()))?;
+        if let Some(time) = reading.table.written_at {
+            sink.modified_at(TimestampUs(time))?;
+        }
         Ok(reading)
     }
 
