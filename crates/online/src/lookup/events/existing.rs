@@ -15,7 +15,7 @@ use std::{
 };
 
 use lineate_replica::{Result, read::HistoryRuns};
-use lineate_segment::{run::KeyRef, segment::SegmentInfo};
+use lineate_segment::segment::SegmentInfo;
 use lineate_types::{BucketRange, BucketRanges, limits};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
