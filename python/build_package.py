@@ -59,6 +59,8 @@ def build_wheel(wheel_directory: str, config_settings: Any = None, metadata_dire
         f"Requires-Python: {project['requires-python']}",
         *(f"Requires-Dist: {need}" for need in project["dependencies"]),
     ]
+    for extra, needs in project["optional-dependencies"].items():
+        metadata += [f"Provides-Extra: {extra}", *(f"Requires-Dist: {need} ; extra == '{extra}'" for need in needs)]
     wheel = ["Wheel-Version: 1.0", "Generator: lineate", "Root-Is-Purelib: true", f"Tag: {_TAG}"]
     package = [path for path in sorted(Path(project["name"]).rglob("*")) if path.is_file() and path.suffix != ".pyc"]
     files = {path.as_posix(): path.read_bytes() for path in package}

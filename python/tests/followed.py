@@ -35,7 +35,9 @@ class Followed:
         self.store.pause_source(self.name)
 
     def define(self, features):
-        columns = [{"name": name, "type": kind} for name, kind in features.items()]
+        """Each feature has a type, or a dictionary of settings."""
+        settings = {name: kind if isinstance(kind, dict) else {"type": kind} for name, kind in features.items()}
+        columns = [{"name": name, **others} for name, others in settings.items()]
         view = {"name": self.name, "entity": "thing", "event_time": "at", "features": columns, "source": self.source}
         document = {
             "project": "shop",
@@ -60,6 +62,13 @@ class Followed:
             with contextlib.suppress(lineate.LineateError):
                 self.store.wait_for_source(self.name, timeout=0.2)
         return status
+
+    def watch(self, is_reached):
+        """Waits until a function returns something true. Unlike `until`, this does not make the source look sooner."""
+        deadline = time.monotonic() + DEADLINE_S
+        while not is_reached():
+            assert time.monotonic() < deadline, self.status()
+            time.sleep(0.05)
 
     def error(self, state):
         """Waits for a state, and returns its error."""

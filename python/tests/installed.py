@@ -4,6 +4,7 @@ import fcntl
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -47,6 +48,16 @@ def npm(name: str) -> Path:
         subprocess.run([required("npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=path, check=True)
 
     return directory(name, "".join(file.read_text() for file in sorted(lists.iterdir())), install)
+
+
+def pip(name: str, *packages: str) -> Path:
+    """Returns a directory for the path of Python with some pinned packages, but without their dependencies."""
+
+    def install(path: Path) -> None:
+        words = ["install", "--quiet", "--no-deps", "--target", path, *packages]
+        subprocess.run([sys.executable, "-m", "pip", *words], check=True)
+
+    return directory(name, " ".join(packages), install)
 
 
 def crate(name: str, version: str, features: str) -> Path:

@@ -32,6 +32,8 @@ class System(abc.ABC):
     """Without `name` and `projects`."""
     source: dict[str, Any]
     """Without `connection`."""
+    variables: dict[str, str] = {}
+    """What the server needs in its environment."""
     has_primary_key = False
     """Then no row is appended twice."""
     created_time: str | None = "known_at"
@@ -204,7 +206,8 @@ class CheckedView:
     def start(self) -> None:
         connection = {"name": "other", "projects": ["shop"], **self.system.connection}
         (self.directory / "server.yaml").write_text(json.dumps({"connections": [connection]}))
-        self.server = self.running.enter_context(serving(self.directory, LINEATE_CONFIG="server.yaml"))
+        variables = {"LINEATE_CONFIG": "server.yaml", **self.system.variables}
+        self.server = self.running.enter_context(serving(self.directory, **variables))
         self.store = self.running.enter_context(lineate.connect(self.server.address))
 
     def close(self) -> None:

@@ -46,7 +46,7 @@ class SqlTable:
 
         schema, _, name = opening.table.partition(".")
         self._table = sqlalchemy.table(name, schema=schema)
-        nothing = sqlalchemy.select(sqlalchemy.literal_column("*")).select_from(self._table).where(sqlalchemy.false())
+        nothing: Any = sqlalchemy.select("*").select_from(self._table).where(sqlalchemy.false())
         with self._connection.execute(nothing) as result:
             self.columns = list(result.keys())
             codes = [described[1] for described in result.cursor.description] if self._is_mysql else []
@@ -57,7 +57,7 @@ class SqlTable:
     def read(self, selection: Selection) -> Iterator[pa.RecordBatch]:
         """The rows, in the order of the cursor if only a range of it is wanted."""
         names = list(dict.fromkeys([*selection.columns, *filter(None, [selection.cursor])]))
-        statement = sqlalchemy.select(*map(sqlalchemy.column, names)).select_from(self._table)
+        statement: Any = sqlalchemy.select(*map(sqlalchemy.column, names)).select_from(self._table)
         if selection.cursor and selection.range:
             conditions = self._conditions(selection.cursor, selection.range, selection.zone)
             statement = statement.where(*conditions).order_by(sqlalchemy.column(selection.cursor))
