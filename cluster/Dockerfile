@@ -1,6 +1,7 @@
 # docker build --tag lineate:VERSION --build-arg BUILD_COMMIT=$(git rev-parse HEAD) --file cluster/Dockerfile .
 #
-# The Helm chart expects the VERSION in Chart.yaml.
+# The Helm chart expects the VERSION in Chart.yaml. For warehouses and Iceberg, add `--target python`, and name the packages of your drivers
+# with `--build-arg DRIVERS="pymysql trino"`.
 
 FROM rust:1.95-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
@@ -16,7 +17,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     python3 python/third_party.py /LICENSE-THIRD-PARTY.txt \
     && cargo build --release --locked --package lineate --features vendored-openssl && cp target/release/lineate /usr/local/bin/
 
-FROM debian:trixie-slim
+FROM debian:trixie-slim AS server
 # Object stores and the addresses of alerts are verified with the roots of the system, and this image has none.
 # The Jobs of the Helm chart need curl and jq.
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl jq && rm -rf /var/lib/apt/lists/*
@@ -33,3 +34,17 @@ EXPOSE 7401 7402
 HEALTHCHECK --interval=10s --start-period=10m CMD ["lineate", "health"]
 ENTRYPOINT ["lineate"]
 CMD ["serve", "--data-dir", "/var/lib/lineate", "--listen", "0.0.0.0:7401", "--insecure"]
+
+FROM server AS python
+USER 0
+RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv && rm -rf /var/lib/apt/lists/*
+ARG DRIVERS
+# With LINEATE_BIN, pip compiles nothing.
+RUN --mount=type=bind,from=build,source=/src,target=/src,rw \
+    python3 -m venv /opt/lineate \
+    && LINEATE_BIN=/usr/local/bin/lineate /opt/lineate/bin/pip install --no-cache-dir '/src/python[sql,iceberg]' $DRIVERS
+ENV LINEATE_PYTHON=/opt/lineate/bin/python
+USER 10001:10001
+
+# The last stage is the default target.
+FROM server

@@ -31,7 +31,7 @@ nav:
   - Concepts: [data-model.md, time.md, guarantees.md, known-limits.md]
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, python-features.md, preview.md, recipes.md, related-tables.md, events.md]
   - Change and remove data: [backfill.md, undo.md, removing-data.md]
-  - Sources: [sources.md, kafka.md, changes.md, postgresql.md, delta-sources.md, mirrors.md, replay.md]
+  - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
   - Train and serve: [targets.md, leaks.md, spark.md, other-languages.md]
   - Monitor: [rules.md, checks.md, promotion-gates.md, console.md]
   - Audit: [lineage.md, explain.md, proofs.md, evidence.md, audit-log.md, report.md, erasing.md]
