@@ -224,6 +224,8 @@ class TrinoView(System):
         self.rows: list[Row] = []
 
     def query(self) -> list[Row]:
+        if not self.rows:  # The first rows create the view.
+            return []
         with self.engine.connect() as session:
             return [dict(row) for row in session.exec_driver_sql(f"SELECT * FROM {self.name}").mappings()]
 
