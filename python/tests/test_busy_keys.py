@@ -17,7 +17,8 @@ from test_derived_views import eventually
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 DAY_US, SECOND_US = 86_400_000_000, 1_000_000
 WINDOW_DAYS = (2, 30)
-DEFINITIONS = """entities: [{name: shop, keys: [{name: shop, type: int64}]}]
+DEFINITIONS = """project: default
+entities: [{name: shop, keys: [{name: shop, type: int64}]}]
 views:
 - {name: sales, entity: shop, event_time: ts, identity: [id],
    features: [{name: id, type: int64}, {name: cents, type: int64}]}

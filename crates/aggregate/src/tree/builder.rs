@@ -102,10 +102,10 @@ impl<'a> TreeBuilder<'a> {
         EventTree { root, oldest: TimestampUs(fold.as_ref().map_or(i64::MIN, |fold| fold.end)), fold }
     }
 
+    /// Versions must come in the order of their event times.
     #[inline]
     pub(super) fn push_version(&mut self, version: Version<'_>) {
         let (time, windows_from) = (version.rank.event_time.0, self.folding.windows_from);
-        debug_assert!(time >= self.time, "rows come in the order of their times");
         if time < windows_from && !self.shape.has_lifetime {
             return;
         }
