@@ -63,8 +63,8 @@ def settings(program: Lineate) -> Iterator[str]:
         yield f"file {name}"
         yield from (f"file {name}.{inner}" for inner in valid_settings(f"{name}: {{{UNKNOWN}: 1}}"))
     for _, text in sources():
-        # A server sets those of its executors itself.
-        names = re.findall(r'"((?:LINEATE_(?!EXECUTOR_)|OTEL_)[A-Z0-9_]+)"', text)
+        # A server sets those of its executors itself, and the switches for tests are no interface.
+        names = re.findall(r'"((?:LINEATE_(?!EXECUTOR_|TEST_)|OTEL_)[A-Z0-9_]+)"', text)
         yield from (f"environment {name}" for name in names)
 
 

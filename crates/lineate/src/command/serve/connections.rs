@@ -131,7 +131,8 @@ mod tests {
     use super::*;
 
     fn read(fields: &str) -> Result<lineate_sources::Connection, String> {
-        connection(serde_saphyr::from_str(&format!("{{name: c, projects: [p], {fields}}}")).expect(fields))
+        let item = serde_saphyr::from_str(&format!("{{name: c, projects: [p], {fields}}}")).expect(fields);
+        connection(item, None)
     }
 
     #[test]
