@@ -207,8 +207,9 @@ impl<'a> Lookup<'a> {
     }
 
     fn collect_leaf(&self, leaf: &'a Leaf, times: &Range<i64>, collector: &mut impl Collector<'a>) {
-        let before = |time: i64| leaf.partition_point(self.layout, &|row| row.time() < time);
-        for row in leaf.rows(self.layout).take(before(times.end)).skip(before(times.start)) {
+        // A binary search would wait for main memory at each step. The processor fetches consecutive rows ahead.
+        let newest_first = leaf.rows(self.layout).rev().skip_while(|row| row.time() >= times.end);
+        for row in newest_first.take_while(|row| row.time() >= times.start) {
             if row.has(self.input.position) && row.span().contains(self.at()) {
                 collector.add_row(self.input, row);
             }
