@@ -87,6 +87,7 @@ impl ClockCorrections {
     }
 
     /// The real time of a commit time. The order of commit times is preserved.
+    #[inline]
     pub fn time_of(&self, commit_time: TimestampUs) -> TimestampUs {
         self.all().iter().fold(commit_time, |committed, correction| correction.time_of(committed))
     }
@@ -102,6 +103,7 @@ impl ClockCorrections {
         DurationUs(self.all().iter().map(ahead).fold(0, i64::saturating_add))
     }
 
+    #[inline]
     fn all(&self) -> &[ClockCorrection] {
         self.0.as_deref().unwrap_or_default()
     }

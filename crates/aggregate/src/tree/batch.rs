@@ -2,6 +2,7 @@
 
 use arrow::{
     array::{Array, ArrayRef},
+    buffer::NullBuffer,
     datatypes::DataType as ArrowType,
 };
 
@@ -58,6 +59,7 @@ impl EventBatch {
         Ok(batch)
     }
 
+    #[inline]
     pub(super) fn row(&self, row: usize) -> Option<Row<'_>> {
         let words = self.words.get(row.checked_mul(self.width)?..)?.get(..self.width)?;
         Some(Row { words, overflow: self.overflow.as_deref() })
@@ -68,9 +70,16 @@ impl EventBatch {
             return Ok(());
         }
         let position = shape.layout.id.start;
-        for column in ids {
-            if ids.len() == 1 && matches!(column.data_type(), ArrowType::Int32 | ArrowType::Int64) {
+        for (number, column) in ids.iter().enumerate() {
+            let has_integers = matches!(column.data_type(), ArrowType::Int32 | ArrowType::Int64);
+            if has_integers && ids.len() == 1 {
                 self.set_words(position, column)?;
+            } else if has_integers {
+                let (words, hash) = (words_of(column)?, shape.hash_of_pairs(number));
+                self.for_each_valid(column, |index, mut row| {
+                    let word = *words.get(index).expect("invariant: there is a word for each row");
+                    *row.word(position) = hash(*row.word(position), word as u64);
+                });
             } else {
                 let values = ValueBytes::of(column)?;
                 self.for_each_valid(column, |index, mut row| {
@@ -79,8 +88,9 @@ impl EventBatch {
                 });
             }
         }
+        let nulls = ids.iter().fold(None, |nulls, column| NullBuffer::union(nulls.as_ref(), column.nulls()));
         for (index, words) in self.words.chunks_exact_mut(self.width).enumerate() {
-            if ids.iter().all(|column| column.is_valid(index)) {
+            if nulls.as_ref().is_none_or(|nulls| nulls.is_valid(index)) {
                 RowMut { words, overflow: &mut self.overflow }.set_has_id();
             }
         }
@@ -133,5 +143,31 @@ impl EventBatch {
                 visit(index, RowMut { words, overflow: &mut self.overflow });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeSet, sync::Arc};
+
+    use arrow::array::Int64Array;
+
+    use super::*;
+    use crate::Windows;
+
+    #[test]
+    fn ids_of_two_integers_are_equal_only_if_both_are() {
+        let values = [0, 1, 2, -1, 1 << 32, i64::MIN, i64::MAX];
+        let pairs = values.iter().flat_map(|first| values.map(|second| (Some(*first), Some(second))));
+        let (firsts, seconds): (Vec<_>, Vec<_>) = pairs.chain([(None, Some(1)), (Some(1), None)]).unzip();
+        let columns = [firsts, seconds].map(|column| Arc::new(Int64Array::from(column)) as ArrayRef);
+        let (shape, rows) = (Shape::new(&Windows::new(&[]).expect("valid"), Some(2)), columns[0].len());
+        let ids = || -> Vec<Option<Vec<u64>>> {
+            let batch = EventBatch::new(&shape, rows, &[], &columns).expect("fits");
+            (0..rows).map(|row| Some(batch.row(row)?.id(&shape.layout)?.to_vec())).collect()
+        };
+        assert_eq!(ids(), ids());
+        assert_eq!(ids().into_iter().flatten().collect::<BTreeSet<_>>().len(), values.len().pow(2));
+        assert_eq!(ids()[rows - 2..], [None, None]);
     }
 }

@@ -194,6 +194,7 @@ impl<'a> Row<'a> {
     }
 
     /// The id. `None` if the row is an event of its own.
+    #[inline]
     pub(super) fn id(self, layout: &Layout) -> Option<&'a [u64]> {
         self.words.get(layout.id.clone()).filter(|_| self.word(FLAGS) & HAS_ID != 0)
     }
@@ -231,11 +232,13 @@ impl<'a> Row<'a> {
 }
 
 impl RowMut<'_> {
+    #[inline]
     pub(super) fn word(&mut self, position: usize) -> &mut u64 {
         self.words.get_mut(position).expect("invariant: positions come from the layout of the row")
     }
 
     /// Completes a row whose words were copied from `source`, which has another overflow. Its times must be set next.
+    #[inline]
     pub(super) fn adopt(&mut self, layout: &Layout, source: Row<'_>) {
         *self.word(FLAGS) &= !IS_IRREGULAR;
         for &position in &layout.varying {
@@ -245,6 +248,7 @@ impl RowMut<'_> {
         }
     }
 
+    #[inline]
     pub(super) fn set_times(&mut self, layout: &Layout, rank: Rank, span: Span) {
         let (time, commit_time) = (rank.event_time.0, rank.commit_time.0);
         let created_time =

@@ -261,6 +261,18 @@ impl Shape {
     pub(super) fn hash(&self, domain: u64, bytes: &[u8]) -> u64 {
         self.hashing.hash_one((domain, bytes))
     }
+
+    /// A quicker hash for two words, with secret factors for each column of an id. This is Dietzfelbinger's multiply-add-shift: any two
+    /// different pairs collide with a chance of 2^-64.
+    pub(super) fn hash_of_pairs(&self, column: usize) -> impl Fn(u64, u64) -> u64 + use<> {
+        let secret = |word: u8| u128::from(self.hashing.hash_one(("factor", column, word)));
+        let [of_first, of_second, added] = [0, 2, 4].map(|word| secret(word) << u64::BITS | secret(word + 1));
+        move |first, second| {
+            let products =
+                of_first.wrapping_mul(first.into()).wrapping_add(of_second.wrapping_mul(second.into()));
+            (products.wrapping_add(added) >> u64::BITS) as u64
+        }
+    }
 }
 
 impl InputShape {

@@ -96,7 +96,12 @@ impl Summary {
         if let Some(decay) = input.treatment.decay {
             return self.decayed().add_term(input.term(decay, row, time));
         }
-        let Some((word, word_type)) = input.word(row) else { return self.add_long_decimal(input, row) };
+        let Some((word, word_type)) = input.word(row) else {
+            if let Some((digits, scale)) = input.long_decimal(row) {
+                self.add_long_decimal(input, digits, scale);
+            }
+            return;
+        };
         (self.least, self.greatest) = (self.least.min(word), self.greatest.max(word));
         if input.needs.sum {
             self.sum.add(word_type.number(word));
@@ -257,9 +262,8 @@ impl Summary {
         Some(result.unwrap_or(Scalar::Null))
     }
 
-    /// Adds the value of a row, if that is stored as a long decimal.
-    fn add_long_decimal(&mut self, input: &InputShape, row: Row<'_>) {
-        let Some((digits, scale)) = input.long_decimal(row) else { return };
+    /// Adds a value that is stored as a long decimal.
+    fn add_long_decimal(&mut self, input: &InputShape, digits: i128, scale: u8) {
         if input.needs.extremes {
             self.cover_long_extremes(Some((digits, digits)));
         }

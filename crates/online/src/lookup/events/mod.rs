@@ -94,6 +94,7 @@ fn stored_batch(table: &EventTable, source: &dyn RowSource, rows: &[u32]) -> Res
 }
 
 /// Describes the stored row at a position in a batch.
+#[inline]
 fn event_row(table: &EventTable, visibility: &Visibility, row: usize, rank: Rank, deleted: bool) -> EventRow {
     EventRow {
         row,
