@@ -103,19 +103,10 @@ impl SourceWriter<'_> {
         rows: &RecordBatch,
         sendings: Vec<Sending>,
     ) -> Result<Edits> {
-        let schema = ViewSchema::of(view);
-        let replica = self.node.replica().clone();
-        if Dater::of(&replica, view, &schema).is_none() {
-            return Ok(Edits::default());
-        }
-        let (view, rows) = (view.clone(), rows.clone());
-        let is_reconciled = self.stored.source.changes.is_some();
-        let dating = spawn_blocking(move || match Dater::of(&replica, &view, &schema) {
-            Some(dater) if is_reconciled => dater.without_moves().date(&rows, |row| sendings[row]),
-            Some(dater) => dater.date(&rows, |row| sendings[row]),
-            None => Ok(Edits::default()),
-        });
-        dating.await?
+        let (schema, rows) = (ViewSchema::of(view), rows.clone());
+        let Some(dater) = Dater::of(self.node.replica(), view, &schema) else { return Ok(Edits::default()) };
+        let dater = if self.stored.source.changes.is_some() { dater.without_moves() } else { dater };
+        dater.spawn(move |dater| dater.date(&rows, |row| sendings[row])).await
     }
 
     /// Whether a completed batch changes a stored row under its old created time, because its message has no later one.
@@ -240,7 +231,7 @@ impl SourceWriter<'_> {
         rejected::read_point(self.node).await?;
         let (replica, view) = (self.node.replica().clone(), view.clone());
         let searching = spawn_blocking(move || {
-            let mut found = stored_versions(&replica, &view, &events)?;
+            let mut found = stored_versions(&replica, &view, &[], &events)?;
             found.retain(|_, versions| {
                 versions.retain(|version| !version.is_withdrawn);
                 versions.sort_by_key(|version| version.rank);

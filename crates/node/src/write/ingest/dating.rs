@@ -175,18 +175,13 @@ impl Loading<'_> {
         sending: Option<Sending>,
     ) -> Result<Edits> {
         let schema = ViewSchema::of(view);
-        let Some(sending) = sending.filter(|_| Dater::of(self.replica, view, &schema).is_some()) else {
+        let Some((dater, sending)) = Dater::of(self.replica, view, &schema).zip(sending) else {
             return Ok(Edits::default());
         };
         (self.progress)(Progress { phase: "comparing", ..Progress::default() });
-        let replaced = self.replaced_commits(view);
-        let (replica, cancellation) = (self.replica.clone(), self.cancellation.clone());
-        let (view, segments) = (view.clone(), segments.to_vec());
-        let dating = spawn_blocking(move || match Dater::of(&replica, &view, &schema) {
-            Some(dater) => dater.replacing(replaced).date_load(&segments, sending, &cancellation),
-            None => Ok(Edits::default()),
-        });
-        dating.await?
+        let (segments, cancellation) = (segments.to_vec(), self.cancellation.clone());
+        let dater = dater.replacing(self.replaced_commits(view));
+        dater.spawn(move |dater| dater.date_load(&segments, sending, &cancellation)).await
     }
 }
 

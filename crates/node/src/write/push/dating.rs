@@ -6,15 +6,12 @@ use lineate_intake::{Intake, Notice};
 use lineate_replica::{
     Replica,
     queued_events::QueuedPush,
-    read::dating::{Dater, Edits, KeyTest, Sending},
+    read::dating::{Dater, Edits, KeyTest},
 };
 use lineate_segment::schema::ViewSchema;
 use lineate_state::PreparedWrite;
-use lineate_types::{TimestampUs, ViewId, limits};
-use tokio::{
-    task::spawn_blocking,
-    time::{Duration, sleep},
-};
+use lineate_types::{TimestampUs, ViewDefinition, ViewId, limits};
+use tokio::time::{Duration, sleep};
 
 use super::{Part, Pusher, Target, part};
 use crate::{
@@ -75,7 +72,7 @@ impl Pusher {
         let mut events = Vec::with_capacity(write.parts.len());
         for prepared in &write.parts {
             let dater = self.target_of(prepared.view).and_then(|target| target.dater(replica));
-            events.push(dater.map(|dater| dater.events_of(prepared.rows.batch())).transpose()?);
+            events.push(dater.map(|dater| dater.events_of(&prepared.rows)).transpose()?);
         }
 
         // Held rows are few, so they are not listed, and stand for any event.
@@ -100,10 +97,17 @@ impl Pusher {
             if contested.transpose()?.is_some_and(|rows| !rows.contains(&true)) {
                 continue;
             }
-            let (pusher, view, batches) =
-                (self.clone(), prepared.view, [prepared.rows.batch().clone(), passed.clone()]);
-            // Not with low priority, because it locks the rows.
-            let (edits, edited) = spawn_blocking(move || pusher.date_part(view, batches, sending)).await??;
+            // The state refuses rows for a view that is gone.
+            let Some(view) = replica.meta().catalog().view_by_id(prepared.view).cloned() else { continue };
+            let (is_held, rows, passed) = (view.id != target.view.id, prepared.rows.clone(), passed.clone());
+            let dating = dater.spawn(move |dater| {
+                let edits = match is_held {
+                    true => dater.date_held((&view, rows.batch()), &passed, sending)?,
+                    false => dater.date_prepared(&rows, |_| sending)?,
+                };
+                Ok((edited_part(&view, rows.batch(), &edits)?, edits))
+            });
+            let (edited, edits) = dating.await?;
             note_overtaking(replica, &self.principal, target.view.history, &edits.overtaking).await?;
             dated.counts_from = dated.counts_from.max(edits.last_dated);
             if position == 0 {
@@ -120,31 +124,17 @@ impl Pusher {
     fn target_of(&self, view: ViewId) -> Option<&Target> {
         self.targets.iter().find(|target| target.view.id == view)
     }
+}
 
-    /// Dates the rows for a version, or the held ones beside those that have passed. Returns a new part if they change. Blocks.
-    fn date_part(
-        &self,
-        view: ViewId,
-        [rows, passed]: [RecordBatch; 2],
-        sending: Sending,
-    ) -> Result<(Edits, Option<Part>)> {
-        let own = self.target_of(view);
-        let definition = self.replica.meta().catalog().view_by_id(view).cloned();
-        let dater = own.or(self.targets.first()).and_then(|target| target.dater(&self.replica));
-        // The state refuses rows for a view that is gone.
-        let Some((dater, definition)) = dater.zip(definition) else { return Ok(Default::default()) };
-        let edits = match own {
-            Some(_) => dater.date(&rows, |_| sending)?,
-            None => dater.date_held((&definition, &rows), &passed, sending)?,
-        };
-        if edits.is_empty() {
-            return Ok((edits, None));
-        }
-        let schema = ViewSchema::of(&definition);
-        let (dated, _) = edits.apply(&rows, &schema, 0)?;
-        if dated.num_rows() > limits::BATCH_ROWS {
-            return Err(Error::TooManyMoves);
-        }
-        Ok((edits, Some(part(view, dated, &schema)?)))
+/// Returns a new part if some rows change.
+fn edited_part(view: &ViewDefinition, rows: &RecordBatch, edits: &Edits) -> Result<Option<Part>> {
+    if edits.is_empty() {
+        return Ok(None);
     }
+    let schema = ViewSchema::of(view);
+    let (dated, _) = edits.apply(rows, &schema, 0)?;
+    if dated.num_rows() > limits::BATCH_ROWS {
+        return Err(Error::TooManyMoves);
+    }
+    part(view.id, dated, &schema).map(Some)
 }

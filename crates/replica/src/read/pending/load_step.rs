@@ -76,7 +76,7 @@ impl<'a> LoadStep<'a> {
     /// The keys of which both steps have a row with the same event time.
     pub(super) fn keys_colliding_with(&self, other: &LoadStep<'_>) -> Vec<KeyRef<'_>> {
         let (own_keys, other_keys) = (self.sorted_keys(), other.sorted_keys());
-        let mut others = other_keys.iter().peekable();
+        let mut others = other_keys.as_slice();
         let mut colliding = Vec::new();
         let mut times: Vec<i64> = Vec::new();
         for of_key in own_keys.chunk_by(|one, next| one.0 == next.0) {
@@ -84,16 +84,10 @@ impl<'a> LoadStep<'a> {
             times.clear();
             times.extend(of_key.iter().flat_map(|&(_, run, position)| self.event_times(run, position)));
             times.sort_unstable();
-            let mut collides = false;
-            while let Some(&(other_key, run, position)) = others.next_if(|next| next.0 <= key) {
-                collides = collides
-                    || (other_key == key
-                        && other
-                            .event_times(run, position)
-                            .iter()
-                            .any(|time| times.binary_search(time).is_ok()));
-            }
-            colliding.extend(collides.then_some(key));
+            others = &others[others.iter().take_while(|next| next.0 < key).count()..];
+            let rivals = others.iter().take_while(|next| next.0 == key);
+            let mut rival_times = rivals.flat_map(|&(_, run, position)| other.event_times(run, position));
+            colliding.extend(rival_times.any(|time| times.binary_search(time).is_ok()).then_some(key));
         }
         colliding
     }

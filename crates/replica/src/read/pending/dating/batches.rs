@@ -2,14 +2,10 @@
 
 use std::hash::BuildHasher;
 
-use arrow::{
-    array::{Array, AsArray, RecordBatch},
-    datatypes::TimestampMicrosecondType,
-};
-use foldhash::{HashMap, HashSet, quality::RandomState};
+use foldhash::HashSet;
 use lineate_segment::{
     Rank,
-    run::{EncodedKeys, HashedKey, KeyRef, OpenRun, RowSource},
+    run::{HashedKey, KeyRef, KeyedRow, OpenRun, PreparedRows, RowSource},
     segment::SegmentInfo,
     versions::id_fields,
 };
@@ -26,10 +22,11 @@ const COMPARED_ROWS: usize = 32;
 /// The rows that are looked up while the runs in memory are locked.
 const LOCKED_ROWS: usize = 1_024;
 
-/// The keys and times of a batch. Internal.
+/// The rows of a batch with their events. Internal.
 pub struct BatchEvents {
-    keys: EncodedKeys,
-    rows: Vec<BatchRow>,
+    rows: PreparedRows,
+    /// The hash of the event of each row. `None` if the row is an event of its own.
+    events: Vec<Option<u64>>,
 }
 
 /// A row whose created time another version could change.
@@ -50,47 +47,29 @@ pub enum KeyTest {
     Index,
 }
 
-struct BatchRow {
-    /// The hash of its event. `None` if it is an event of its own.
-    event: Option<u64>,
-    event_time: TimestampUs,
-    created: Option<TimestampUs>,
-    /// Whether it deletes an event with an id.
-    may_move: bool,
-}
-
 impl Dater<'_> {
-    /// Reads the keys, ids and times of canonical rows.
+    /// Hashes the events of some rows.
     ///
     /// # Errors
     /// The rows are not those of the view.
-    pub fn events_of(&self, rows: &RecordBatch) -> Result<BatchEvents> {
-        let keys = EncodedKeys::of(rows, self.schema)?;
-        let ids = event_ids(rows, &id_fields(self.view).unwrap_or_default())?;
-        let times_in = |column: usize| rows.column(column).as_primitive::<TimestampMicrosecondType>();
-        let event_times = times_in(self.schema.event_time());
-        let created_times = self.schema.created_time().map(times_in);
-        let deleted = rows.column(self.schema.deleted()).as_boolean();
-        let hashing: &RandomState = &HASHING;
-        let batch_row = |(row, key): (usize, KeyRef<'_>)| {
-            let event_time = TimestampUs(event_times.value(row));
-            let own_time = if self.has_unique_ids { 0 } else { event_time.0 };
-            BatchRow {
-                event: ids.get(row).map(|id| hashing.hash_one((key.bytes, id, own_time))),
-                event_time,
-                created: created_times.filter(|all| all.is_valid(row)).map(|all| TimestampUs(all.value(row))),
-                may_move: deleted.value(row) && ids.get(row).is_some_and(|id| !id.is_empty()),
-            }
+    pub fn events_of(&self, rows: &PreparedRows) -> Result<BatchEvents> {
+        let ids = event_ids(rows.batch(), &id_fields(self.view).unwrap_or_default())?;
+        let event = |(position, row): (usize, KeyedRow<'_>)| {
+            let own_time = if self.has_unique_ids { 0 } else { row.event_time.0 };
+            Some(HASHING.hash_one((row.key, ids.get(position)?, own_time)))
         };
-        let rows = keys.iter().enumerate().map(batch_row).collect();
-        Ok(BatchEvents { keys, rows })
+        Ok(BatchEvents { events: all_rows(rows).enumerate().map(event).collect(), rows: rows.clone() })
     }
+}
+
+fn all_rows(rows: &PreparedRows) -> impl Iterator<Item = KeyedRow<'_>> {
+    rows.keyed_rows(0..rows.rows()).into_iter().flatten()
 }
 
 impl BatchEvents {
     /// A hash for each event that can have versions. It must not be stored.
     pub fn hashes(&self) -> impl Iterator<Item = u64> {
-        self.rows.iter().filter_map(|row| row.event)
+        self.events.iter().flatten().copied()
     }
 
     /// For each row, whether it must be compared with other versions.
@@ -104,10 +83,11 @@ impl BatchEvents {
         key_test: KeyTest,
     ) -> Result<Vec<bool>> {
         if dater.has_unique_ids {
-            return Ok(self.rows.iter().map(|row| row.event.is_some()).collect());
+            return Ok(self.events.iter().map(Option::is_some).collect());
         }
-        let doubt = |(position, (row, key)): (usize, (&BatchRow, _))| {
-            let ((sent, sender), created) = (sending(position), row.created?);
+        let rows = || all_rows(&self.rows).zip(self.events.iter().copied());
+        let doubts = rows().enumerate().filter_map(|(position, (row, event))| {
+            let ((sent, sender), created) = (sending(position), row.created_time?);
             let is_overdue = created < sent;
             let since = if dater.looks_dated(created, sent)
                 || (is_overdue && dater.is_delay(row.event_time, created))
@@ -116,32 +96,28 @@ impl BatchEvents {
             } else {
                 Some((is_overdue || sender == Sender::Copy).then_some(created)?)
             };
-            Some(DoubtedRow { key, event: row.event?, event_time: row.event_time, since })
-        };
-        let rows = || self.rows.iter().zip(self.keys.iter());
-        let mut doubts: Vec<DoubtedRow<'_>> = rows().enumerate().filter_map(doubt).collect();
+            let key = KeyRef { bucket: row.bucket, bytes: row.key };
+            Some(DoubtedRow { key, event: event?, event_time: row.event_time, since })
+        });
+        let mut doubts: Vec<DoubtedRow<'_>> = doubts.collect();
 
         // Keep the doubts that the view or the batch may have again.
         let mut contested = stored_events(dater, &mut doubts, key_test)?;
-        if self.rows.len() > 1 && !doubts.is_empty() {
-            let mut counts: HashMap<u64, u32> =
-                HashMap::with_capacity_and_hasher(self.rows.len(), Default::default());
-            for event in self.hashes() {
-                *counts.entry(event).or_default() += 1;
-            }
-            if counts.len() < self.rows.len() {
-                contested.extend(doubts.iter().map(|doubt| doubt.event).filter(|event| counts[event] > 1));
-            }
+        if self.events.len() > 1 && !doubts.is_empty() {
+            let mut met = HashSet::with_capacity_and_hasher(self.events.len(), Default::default());
+            let repeated: HashSet<u64> = self.hashes().filter(|event| !met.insert(*event)).collect();
+            contested.extend(doubts.iter().map(|doubt| doubt.event).filter(|event| repeated.contains(event)));
         }
         if contested.is_empty() {
-            return Ok(vec![false; self.rows.len()]);
+            return Ok(vec![false; self.events.len()]);
         }
 
-        // The key of a deleted event can have its new row, too.
-        let is_contested = |row: &BatchRow| row.event.is_some_and(|event| contested.contains(&event));
-        let moving: HashSet<&[u8]> =
-            rows().filter(|(row, _)| row.may_move && is_contested(row)).map(|(_, key)| key.bytes).collect();
-        Ok(rows().map(|(row, key)| is_contested(row) || moving.contains(key.bytes)).collect())
+        // The key of a deleted event with an id can have its new row, too.
+        let has_ids = id_fields(dater.view).is_some_and(|ids| !ids.is_empty());
+        let is_contested = |event: Option<u64>| event.is_some_and(|event| contested.contains(&event));
+        let deletions = rows().filter(|(row, event)| has_ids && row.deleted && is_contested(*event));
+        let moving: HashSet<&[u8]> = deletions.map(|(row, _)| row.key).collect();
+        Ok(rows().map(|(row, event)| is_contested(event) || moving.contains(row.key)).collect())
     }
 }
 
@@ -162,9 +138,9 @@ fn stored_events(
 
     // The runs in memory come first, so that none is missed if it is sealed meanwhile.
     for doubts in doubts.chunks(LOCKED_ROWS) {
-        let all_rows = dater.replica.rows();
+        let stored = dater.replica.rows();
         let unsealed =
-            histories.iter().filter_map(|history| all_rows.history(*history)).flat_map(|it| it.unsealed());
+            histories.iter().filter_map(|history| stored.history(*history)).flat_map(|it| it.unsealed());
         for (_, run) in unsealed.filter(|(_, run)| run.rows.latest_event_time() >= Some(earliest)) {
             let has_rival = |doubt: &&DoubtedRow<'_>| {
                 let is_rival =
@@ -177,18 +153,13 @@ fn stored_events(
 
     // A segment is only opened for the rows that are within its times and buckets.
     let _opening = (key_test == KeyTest::Index).then(|| dater.replica.blobs.pin());
-    let segments: Vec<SegmentInfo> = {
-        let all_rows = dater.replica.rows();
-        let sealed = histories
-            .iter()
-            .filter_map(|history| all_rows.history(*history))
-            .flat_map(|it| it.sealed.values());
-        sealed
-            .map(|run| &run.segment)
-            .filter(|segment| segment.event_times.max >= earliest)
-            .cloned()
-            .collect()
-    };
+    let mut segments: Vec<SegmentInfo> = Vec::new();
+    let stored = dater.replica.rows();
+    for history in histories.iter().filter_map(|history| stored.history(*history)) {
+        let sealed = history.sealed.values().map(|run| &run.segment);
+        segments.extend(sealed.filter(|segment| segment.event_times.max >= earliest).cloned());
+    }
+    drop(stored);
     if key_test == KeyTest::Index && !segments.is_empty() {
         doubts.sort_unstable_by_key(|doubt| doubt.key);
     }

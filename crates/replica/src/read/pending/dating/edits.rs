@@ -10,7 +10,7 @@ use arrow::{
 use lineate_segment::schema::ViewSchema;
 use lineate_types::TimestampUs;
 
-use crate::Result;
+use crate::{Result, read::pending::stored_versions::created_time};
 
 /// What becomes of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,16 +94,12 @@ impl Edits {
         }
 
         // List the rows that are written, with their times and marks.
-        let times_in = |column: usize| rows.column(column).as_primitive::<TimestampMicrosecondType>();
-        let event_times = times_in(schema.event_time());
-        let created_times: Vec<Option<i64>> = schema
-            .created_time()
-            .map_or(vec![None; rows.num_rows()], |column| times_in(column).iter().collect());
+        let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         let deleted = rows.column(schema.deleted()).as_boolean();
         let mut written: Vec<(usize, i64, Option<i64>, bool)> = Vec::with_capacity(rows.num_rows());
         let mut actions = self.actions[start..end].iter().peekable();
-        for (row, own_created) in created_times.into_iter().enumerate() {
-            let own = written.len();
+        for row in 0..rows.num_rows() {
+            let (own, own_created) = (written.len(), created_time(rows, schema, row).map(|time| time.0));
             written.push((row, event_times.value(row), own_created, deleted.value(row)));
             while let Some((_, action)) = actions.next_if(|(position, _)| *position == first + row as i64) {
                 match *action {

@@ -16,7 +16,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use arrow::{
-    array::{Array, AsArray, RecordBatch},
+    array::{AsArray, RecordBatch},
     compute::concat_batches,
     datatypes::TimestampMicrosecondType,
 };
@@ -25,11 +25,13 @@ use lineate_intake::{Calendar, CreatedTimeRule};
 use lineate_segment::{
     Rank,
     late_changes::{LateChanges, TiedRow},
+    run::PreparedRows,
     schema::ViewSchema,
     versions::{RowOrder, has_late_changes},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{ClockCorrections, DurationUs, EventIdentity, Revision, TimestampUs, ViewDefinition};
+use tokio::task::spawn_blocking;
 
 pub use self::{
     batches::{BatchEvents, KeyTest},
@@ -43,6 +45,7 @@ use self::{
     event::EventDating,
     rule::{NewRow, TimeOrigin, Version, time_of_late_change},
 };
+use super::stored_versions::created_time;
 use crate::{
     Result,
     read::late_change_rule::{late_changes, readers_in_use},
@@ -122,16 +125,41 @@ impl<'a> Dater<'a> {
         self.delay.is_some_and(|delay| delay.in_each_calendar(event_time).contains(&created))
     }
 
+    /// Does some work on a thread that may block. Its priority is not low, because dating locks the rows.
+    ///
+    /// # Errors
+    /// The work fails.
+    pub async fn spawn<T: Send + 'static>(
+        self,
+        work: impl FnOnce(Dater<'_>) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let Self { replica, view, schema, delay, has_unique_ids, has_source, replaced } = self;
+        let owned = (replica.clone(), view.clone(), schema.clone());
+        let working = spawn_blocking(move || {
+            let (replica, view, schema) = &owned;
+            work(Dater { replica, view, schema, delay, has_unique_ids, has_source, replaced })
+        });
+        working.await?
+    }
+
     /// Dates a batch, whose earlier batches must be applied. `sending` takes the position of a row. Blocks.
     ///
     /// # Errors
     /// A segment is missing or damaged.
     pub fn date(&self, rows: &RecordBatch, sending: impl Fn(usize) -> Sending) -> Result<Edits> {
+        self.date_prepared(&PreparedRows::of(rows.clone(), self.schema)?, sending)
+    }
+
+    /// Like [`Self::date`], for rows whose keys are encoded and hashed already.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub fn date_prepared(&self, rows: &PreparedRows, sending: impl Fn(usize) -> Sending) -> Result<Edits> {
         let is_contested = self.events_of(rows)?.contested(self, &sending, KeyTest::Index)?;
         let mut edits = Edits::default();
         if is_contested.contains(&true) {
-            let named = self.named_rows(rows, |row| is_contested[row].then(|| (row as i64, sending(row))))?;
-            self.date_named(named, &mut edits)?;
+            let chosen = |row: usize| is_contested[row].then(|| (row as i64, sending(row)));
+            self.date_named(self.named_rows(rows.batch(), chosen)?, &mut edits)?;
             edits.sort();
         }
         Ok(edits)
@@ -187,8 +215,8 @@ impl<'a> Dater<'a> {
         Ok(edits)
     }
 
-    fn version_times(&self) -> VersionTimes {
-        if self.has_unique_ids { VersionTimes::Any } else { VersionTimes::Same }
+    fn has_delay(&self, rank: &Rank) -> bool {
+        rank.created_time.is_some_and(|time| self.is_delay(rank.event_time, time))
     }
 
     /// Whether the mark of a time counts in a row that is written at another time.
@@ -209,16 +237,14 @@ impl<'a> Dater<'a> {
         rows: &RecordBatch,
         chosen: impl Fn(usize) -> Option<(i64, Sending)>,
     ) -> Result<NamedRows> {
-        let times_in = |column: usize| rows.column(column).as_primitive::<TimestampMicrosecondType>();
-        let event_times = times_in(self.schema.event_time());
-        let created_times = self.schema.created_time().map(times_in);
-        let names = event_names(self.view, self.schema, rows, self.version_times())?;
+        let event_times = rows.column(self.schema.event_time()).as_primitive::<TimestampMicrosecondType>();
+        let times = if self.has_unique_ids { VersionTimes::Any } else { VersionTimes::Same };
+        let names = event_names(self.view, self.schema, rows, times)?;
         let mut named = NamedRows::new();
         for (row, (name, values)) in names.into_iter().zip(value_hashes(self.schema, rows)?).enumerate() {
             let Some((name, (position, (sent, sender)))) = name.zip(chosen(row)) else { continue };
             let event_time = TimestampUs(event_times.value(row));
-            let created =
-                created_times.filter(|all| all.is_valid(row)).map(|all| TimestampUs(all.value(row)));
+            let created = created_time(rows, self.schema, row);
             let has_delay = created.is_some_and(|time| self.is_delay(event_time, time));
             let looks_dated = !has_delay && created.is_some_and(|time| self.looks_dated(time, sent));
             named.push((
@@ -232,8 +258,8 @@ impl<'a> Dater<'a> {
     /// Takes all rows that a write has of some events.
     fn date_named(&self, mut rows: NamedRows, edits: &mut Edits) -> Result<()> {
         let events: HashSet<EventName> = rows.iter().map(|(name, _)| name.clone()).collect();
-        let mut found = stored_versions(self.replica, self.view, &events)?;
-        search::add_held_versions(self.replica, self.view, &events, &mut found)?;
+        let held: Vec<_> = search::searched_views(&self.replica.meta(), self.view).skip(1).cloned().collect();
+        let found = stored_versions(self.replica, self.view, &held, &events)?;
         let late_changes = late_changes(&self.replica.meta(), self.view, self.view.revision);
         let clock = self.replica.commands.clock_corrections();
         rows.sort_by(|one, other| (&one.0, one.1.position).cmp(&(&other.0, other.1.position)));
@@ -264,10 +290,8 @@ impl<'a> Dater<'a> {
             }
         }
 
-        let mut of_event: Vec<NewRow> = Vec::new();
         for named in rows.chunk_by(|(one, _), (next, _)| one == next) {
-            of_event.clear();
-            of_event.extend(named.iter().map(|(_, row)| *row));
+            let mut of_event: Vec<NewRow> = named.iter().map(|(_, row)| *row).collect();
             let versions = versions.remove(&named[0].0).unwrap_or_default();
             EventDating { versions, last_row: None, has_unique_id: self.has_unique_ids, edits }
                 .date(&mut of_event);
@@ -288,7 +312,7 @@ impl<'a> Dater<'a> {
         let mut origins: HashMap<TimestampUs, TimeOrigin> = HashMap::default();
         stored.sort_by_key(|version| (version.rank.commit_time, version.rank.ordinal));
         for rank in stored.iter().map(|version| version.rank) {
-            if rank.created_time.is_some_and(|time| self.is_delay(rank.event_time, time)) {
+            if self.has_delay(&rank) {
                 origins.insert(time_of_late_change(clock.time_of(rank.commit_time)), TimeOrigin::Delay);
             }
             let Some(created) = rank.created_time.filter(|time| self.looks_dated(*time, *time)) else {
@@ -371,7 +395,7 @@ impl<'a> Dater<'a> {
     fn forget_shown_times(
         &self,
         rows: &mut NamedRows,
-        found: &HashMap<EventName, Vec<StoredVersion>>,
+        found: &search::FoundVersions,
         clock: &ClockCorrections,
         edits: &mut Edits,
     ) {
@@ -384,12 +408,12 @@ impl<'a> Dater<'a> {
             {
                 continue;
             }
-            let has_delay =
-                |rank: &Rank| rank.created_time.is_some_and(|time| self.is_delay(rank.event_time, time));
             let ranks = || found.get(&named[0].0).into_iter().flatten().map(|version| version.rank);
             let first_commit = ranks().map(|rank| rank.commit_time).min();
-            let mut later = ranks().filter(|rank| has_delay(rank) && Some(rank.commit_time) != first_commit);
-            if later.any(|rank| first.created == Some(clock.time_of(rank.commit_time))) {
+            let mut later = ranks().filter(|rank| Some(rank.commit_time) != first_commit);
+            if later
+                .any(|rank| self.has_delay(&rank) && first.created == Some(clock.time_of(rank.commit_time)))
+            {
                 for (_, row) in named {
                     let created = delay.created_time(row.event_time);
                     *row = NewRow { created: Some(created), has_delay: true, looks_dated: false, ..*row };

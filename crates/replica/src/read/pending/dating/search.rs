@@ -2,6 +2,7 @@
 
 use std::{
     hash::BuildHasher,
+    iter::once,
     sync::{Arc, LazyLock},
 };
 
@@ -101,47 +102,52 @@ pub fn value_hashes(schema: &ViewSchema, rows: &RecordBatch) -> Result<Vec<Optio
     // With the tombstone mark, there is at least one column.
     let values = sort_keys(&rows.columns()[schema.features().start..=schema.deleted()])?;
     let deleted = rows.column(schema.deleted()).as_boolean().values();
-    let hashing: &RandomState = &HASHING;
-    Ok(values
-        .iter()
-        .zip(deleted)
-        .map(|(row, deleted)| (!deleted).then(|| hashing.hash_one(row.data())))
-        .collect())
+    let hash = |row: usize| (!deleted.value(row)).then(|| HASHING.hash_one(values.row(row).data()));
+    Ok((0..rows.num_rows()).map(hash).collect())
 }
 
-/// The versions that a view has of some events, which all have the same [`VersionTimes`]. Reads no other features. Blocks. Internal.
+/// The versions that a view and some definitions of its `held` rows have of some events, which all have the same [`VersionTimes`].
+/// Held versions are found even if they were discarded since. Reads no other features. Blocks. Internal.
 ///
 /// # Errors
 /// A segment is missing or damaged.
 pub fn stored_versions(
     replica: &Replica,
     view: &ViewDefinition,
+    held: &[ViewDefinition],
     events: &HashSet<EventName>,
 ) -> Result<HashMap<EventName, Vec<StoredVersion>>> {
     let mut found = FoundVersions::default();
-    let mut places = places_of(events);
-    let Some(stored) = open(replica, view, &places)? else { return Ok(found) };
-
-    // Where an id can have any time, the ids alone say which rows are needed.
-    if times_of(events) == VersionTimes::Any && id_fields(view).is_some_and(|ids| !ids.is_empty()) {
-        let mut with_ids = Places::default();
-        for_each_id(view, stored.runs(), events, |event, rank, _| {
-            with_ids.entry(&event.key).or_default().insert(rank.event_time);
-        })?;
-        places = with_ids;
-    }
+    let Some(any_event) = events.iter().next() else { return Ok(found) };
+    let times = if any_event.event_time.is_some() { VersionTimes::Same } else { VersionTimes::Any };
     let schema = ViewSchema::of(view);
-    scan(stored.runs(), &schema, &places, |rows| {
-        let ranks = ranks_of(rows, &schema);
-        let is_withdrawn = |rank: &Rank| stored.withdrawals().has(rank.commit_time);
-        let version = |row: usize, values| StoredVersion {
-            rank: ranks[row],
-            values,
-            is_withdrawn: is_withdrawn(&ranks[row]),
-            is_held: false,
-        };
-        add_versions(&mut found, events, (view, &schema, rows), version)
-    })?;
+    for (searched, is_held) in once((view, false)).chain(held.iter().map(|held| (held, true))) {
+        let mut places = places_of(events);
+        let stored = open(replica, searched, &places)?;
+
+        // Where an id can have any time, the ids alone say which rows are needed.
+        if !is_held && times == VersionTimes::Any && id_fields(view).is_some_and(|ids| !ids.is_empty()) {
+            places.clear();
+            for_each_id(view, stored.runs(), events, |event, rank, _| {
+                places.entry(&event.key).or_default().insert(rank.event_time);
+            })?;
+        }
+        let searched_schema = ViewSchema::of(searched);
+        scan(stored.runs(), &searched_schema, &places, |rows| {
+            let ranks = ranks_of(rows, &searched_schema);
+            let rows = if is_held { &as_rows_of(replica, view, searched, rows)? } else { rows };
+            let names = event_names(view, &schema, rows, times)?;
+            for ((name, values), rank) in names.into_iter().zip(value_hashes(&schema, rows)?).zip(ranks) {
+                let Some(name) = name.filter(|name| events.contains(name)) else { continue };
+                // Among held rows, a deletion only says that its row is no longer held.
+                let is_withdrawn =
+                    (is_held && values.is_none()) || stored.withdrawals().has(rank.commit_time);
+                let version = StoredVersion { rank, values, is_withdrawn, is_held };
+                add_version(found.entry(name).or_default(), version);
+            }
+            Ok(())
+        })?;
+    }
     Ok(found)
 }
 
@@ -154,32 +160,6 @@ pub(super) fn searched_views<'m>(
     held.reverse();
     held.dedup_by_key(|held| held.history);
     [view].into_iter().chain(held.into_iter().filter(|held| held.keys == view.keys))
-}
-
-/// Adds the versions that rules have held, even if those were discarded since.
-pub(super) fn add_held_versions(
-    replica: &Replica,
-    view: &ViewDefinition,
-    events: &HashSet<EventName>,
-    found: &mut FoundVersions,
-) -> Result<()> {
-    let places = places_of(events);
-    let versions: Vec<ViewDefinition> = searched_views(&replica.meta(), view).skip(1).cloned().collect();
-    for held in &versions {
-        let Some(stored) = open(replica, held, &places)? else { continue };
-        let held_schema = ViewSchema::of(held);
-        let schema = ViewSchema::of(view);
-        scan(stored.runs(), &held_schema, &places, |rows| {
-            let ranks = ranks_of(rows, &held_schema);
-            let version = |row: usize, values: Option<u64>| {
-                // A deletion only says that its row is no longer held.
-                let is_withdrawn = values.is_none() || stored.withdrawals().has(ranks[row].commit_time);
-                StoredVersion { rank: ranks[row], values, is_withdrawn, is_held: true }
-            };
-            add_versions(found, events, (view, &schema, &as_rows_of(replica, view, held, rows)?), version)
-        })?;
-    }
-    Ok(())
 }
 
 /// Passes the stored rows with the keys and ids of some events to `take`, whatever their event times, and says which are deletions. Reads no other feature.
@@ -248,30 +228,19 @@ fn places_of(events: &HashSet<EventName>) -> Places<'_> {
     places
 }
 
-fn times_of(events: &HashSet<EventName>) -> VersionTimes {
-    match events.iter().next() {
-        Some(EventName { event_time: None, .. }) => VersionTimes::Any,
-        _ => VersionTimes::Same,
-    }
-}
-
 fn keys_of(places: &Places<'_>) -> Vec<EntityKey> {
     places.keys().filter_map(|key| EntityKey::from_bytes(key.to_vec()).ok()).collect()
 }
 
-/// Returns `None` if no run can have a row at some places.
-fn open(replica: &Replica, view: &ViewDefinition, places: &Places<'_>) -> Result<Option<ViewRows>> {
-    if places.is_empty() {
-        return Ok(None);
-    }
+/// Opens the runs that can have a row at some places.
+fn open(replica: &Replica, view: &ViewDefinition, places: &Places<'_>) -> Result<ViewRows> {
     let times = || places.values().flatten().copied();
     let event_times = TimeRange {
         min: times().min().unwrap_or(TimestampUs::MIN),
         max: times().max().unwrap_or(TimestampUs::MAX),
     };
     let wanted = WantedRows { keys: Some(keys_of(places)), event_times, ..WantedRows::EVERYTHING };
-    let stored = ViewRows::open(replica, Arc::new(view.clone()), TimestampUs::MAX, wanted, &Arc::default())?;
-    Ok((!stored.runs().is_empty()).then_some(stored))
+    ViewRows::open(replica, Arc::new(view.clone()), TimestampUs::MAX, wanted, &Arc::default())
 }
 
 /// Passes the rows at some places to `take`, with the columns of `schema.stored(true)`.
@@ -281,7 +250,7 @@ fn scan(
     places: &Places<'_>,
     take: impl FnMut(&RecordBatch) -> Result<()>,
 ) -> Result<()> {
-    if places.is_empty() {
+    if runs.is_empty() || places.is_empty() {
         return Ok(());
     }
     let keys: Vec<Option<EntityKey>> = keys_of(places).into_iter().map(Some).collect();
@@ -303,23 +272,12 @@ pub(super) fn scan_runs(
     Scan { runs: &runs, keys, schema: &schema.stored(true), first_rows: usize::MAX }.versions(is_wanted, take)
 }
 
-fn add_versions(
-    found: &mut FoundVersions,
-    events: &HashSet<EventName>,
-    (view, schema, rows): (&ViewDefinition, &ViewSchema, &RecordBatch),
-    version: impl Fn(usize, Option<u64>) -> StoredVersion,
-) -> Result<()> {
-    let names = event_names(view, schema, rows, times_of(events))?;
-    for (row, (name, values)) in names.into_iter().zip(value_hashes(schema, rows)?).enumerate() {
-        let Some(name) = name.filter(|name| events.contains(name)) else { continue };
-        let versions = found.entry(name).or_default();
-        versions.push(version(row, values));
-        if versions.len() >= MANY_VERSIONS && versions.len().is_power_of_two() {
-            let time_of =
-                |rank: &Rank| (rank.created_time.unwrap_or(rank.commit_time), rank.commit_time, rank.ordinal);
-            versions.sort_by_key(|it| (!it.is_withdrawn, !it.is_held, time_of(&it.rank)));
-            forget_middle(versions, |it| (it.rank.event_time, it.values.is_some() && !it.is_withdrawn));
-        }
+fn add_version(versions: &mut Vec<StoredVersion>, version: StoredVersion) {
+    versions.push(version);
+    if versions.len() >= MANY_VERSIONS && versions.len().is_power_of_two() {
+        let time_of =
+            |rank: &Rank| (rank.created_time.unwrap_or(rank.commit_time), rank.commit_time, rank.ordinal);
+        versions.sort_by_key(|it| (!it.is_withdrawn, !it.is_held, time_of(&it.rank)));
+        forget_middle(versions, |it| (it.rank.event_time, it.values.is_some() && !it.is_withdrawn));
     }
-    Ok(())
 }
