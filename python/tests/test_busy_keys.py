@@ -13,6 +13,7 @@ import pytest
 from program import running_cluster, serving
 from test_cluster_values import Cluster, connected
 from test_derived_views import eventually
+from test_package_spread import metric
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 DAY_US, SECOND_US = 86_400_000_000, 1_000_000
@@ -98,6 +99,32 @@ def test_a_key_that_exceeds_the_cache_as_rows_is_answered_from_memory_after_a_re
         store.push("sales", sales.draw(sales.random.sample(sorted(sales.cents), 3)))
         sales.check(store)
     assert "do not fit" not in (tmp_path / "server.log").read_text()
+
+
+def test_large_keys_without_summaries_do_not_evict_each_other_at_every_miss(tmp_path):
+    shops, events, now_us = 8, 5_000, time.time_ns() // 1000
+    rows = [(shop, number) for shop in range(shops) for number in range(events)]
+    sales = {
+        "shop": [shop for shop, _ in rows],
+        "ts": pa.array([now_us - DAY_US - number * SECOND_US for _, number in rows], pa.timestamp("us", "UTC")),
+        "id": [number for _, number in rows],
+        "cents": [number % (shop + 1) for shop, number in rows],
+    }
+    with serving(tmp_path, LINEATE_CACHE_BYTES="1MiB") as server, lineate.connect(server.address) as store:
+        store.apply(DEFINITIONS % "{name: sizes, distinct: cents, over: [7d]}", quiet=True)
+        store.ingest("sales", pa.table(sales))
+
+        def growth(name, asked):
+            before = metric(server.address, name)
+            for shop in asked:
+                assert store.get("s", {"shop": shop}).to_arrow()["stats__sizes_7d"].to_pylist() == [shop + 1]
+            return metric(server.address, name) - before
+
+        eventually(lambda: growth("lineate_cache_evictions_total", range(shops)), lambda evicted: evicted > 0)
+        assert growth("lineate_cache_evictions_total", [*range(shops)] * 4) <= shops
+        for shop in range(shops):
+            growth("lineate_cache_misses_total", [shop] * 8)
+            assert growth("lineate_cache_misses_total", [shop]) == 0
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,8 @@ use super::{HotTable, Table, budget::Share};
 
 /// The rounds of the hand that an entry can survive without a lookup, if it takes long to read again.
 pub(super) const SPARED_ROUNDS: u8 = 3;
+/// Of so many costly misses in a full cache, one gets its tree. Building that takes several times as long as answering without it.
+const MISSES_FOR_A_TREE: u64 = 8;
 /// The most shards that one write searches for room.
 const SHARDS_AT_ONCE: usize = 4;
 /// The pause after a search that found no expired keys.
@@ -43,6 +45,14 @@ impl HotTable {
             lent.resize(before, bytes);
         }
         fits
+    }
+
+    /// Counts the miss of a large key whose events must all stay rows of so many bytes. Returns whether the key gets a tree.
+    ///
+    /// A key that is often asked for soon gets one. The others are mostly answered from disk, and so do not evict each other in turn.
+    pub(crate) fn admits_tree(&self, bytes: usize) -> bool {
+        self.budget.missing(bytes) == 0
+            || self.costly_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_FOR_A_TREE)
     }
 
     /// Makes room for new entries that take so many bytes together, or at least for some of them.

@@ -78,6 +78,8 @@ pub(crate) struct HotTable {
     placeholder: AtomicU64,
     /// The next shard to evict entries from, counted over all histories.
     hand: Mutex<usize>,
+    /// How often a lookup has missed a key whose many events would all evict others.
+    costly_misses: AtomicU64,
     /// Expired keys are not searched for before this time.
     next_expiry: AtomicI64,
     /// No copies are dropped for others before this time.
@@ -155,6 +157,7 @@ impl HotTable {
             generation: AtomicU64::new(0),
             placeholder: AtomicU64::new(0),
             hand: Mutex::new(0),
+            costly_misses: AtomicU64::new(0),
             next_expiry: AtomicI64::new(TimestampUs::MIN.0),
             next_turnover: AtomicI64::new(TimestampUs::MIN.0),
             keep_files: OnceLock::new(),

@@ -99,7 +99,7 @@ impl<'a> TreeReader<'a> {
         }
     }
 
-    /// Gives the table the trees of some ascending keys, each given by all its rows. Returns the keys that surely do not fit.
+    /// Gives the table the trees of some ascending keys, each given by all its rows. Returns the keys that surely get none.
     pub(super) fn read_trees<'k>(
         &self,
         keys: &[&[KeyRows<'k>]],
@@ -112,6 +112,10 @@ impl<'a> TreeReader<'a> {
             |key: KeyRef<'_>| self.table.read().takes(key.bytes, self.online.hot().hash(key.bytes), origin);
         for of_key in keys.iter().filter(|of_key| key_of(of_key).is_some_and(is_taken)) {
             let rows = count_rows(of_key);
+            if matches!(origin, Origin::Read(_)) && !self.is_admitted(of_key)? {
+                unfit.extend(key_of(of_key));
+                continue;
+            }
             if rows > self.at_once {
                 unfit.extend(self.read_large(of_key, origin)?);
                 continue;
@@ -231,14 +235,28 @@ impl<'a> TreeReader<'a> {
         Ok(None)
     }
 
+    /// Whether a key that a lookup has missed gets a tree. Only one with many events that no summary can stand for may have to wait.
+    fn is_admitted(&self, of_key: &[KeyRows<'_>]) -> Result<bool> {
+        let shape = &self.table.shape;
+        if !shape.keeps_single_events() || count_rows(of_key) <= shape.part_sizes().large_key {
+            return Ok(true);
+        }
+        let singles = self.rows_since(of_key, self.folding.singles_from)?;
+        Ok(singles <= shape.part_sizes().large_key
+            || self.online.hot().admits_tree(self.table.bytes_of(singles)))
+    }
+
+    /// About how many rows a key has from an event time on.
+    fn rows_since(&self, of_key: &[KeyRows<'_>], time: i64) -> Result<usize> {
+        let of_run = |KeyRows { run, rows, .. }: &KeyRows<'_>| {
+            EventPlan::rows_since(self.run(*run), rows.clone(), TimestampUs(time), &self.visibility)
+        };
+        of_key.iter().map(of_run).sum()
+    }
+
     /// Estimates the memory of a large key from below: the events that must stay rows, and the parts of the others in the windows.
     fn least_bytes(&self, of_key: &[KeyRows<'_>]) -> Result<usize> {
-        let rows_since = |time: i64| -> Result<usize> {
-            let of_run = |KeyRows { run, rows, .. }: &KeyRows<'_>| {
-                EventPlan::rows_since(self.run(*run), rows.clone(), TimestampUs(time), &self.visibility)
-            };
-            of_key.iter().map(of_run).sum()
-        };
+        let rows_since = |time: i64| self.rows_since(of_key, time);
         let recent = rows_since(self.folding.recent_from)?.min(self.table.shape.part_sizes().recent);
         let singles = rows_since(self.folding.singles_from)?.max(recent);
         let folded = rows_since(self.folding.windows_from)?.saturating_sub(singles);
