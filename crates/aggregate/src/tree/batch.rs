@@ -150,7 +150,10 @@ impl EventBatch {
 mod tests {
     use std::{collections::BTreeSet, sync::Arc};
 
-    use arrow::array::Int64Array;
+    use arrow::{
+        array::Int64Array,
+        datatypes::{Field, Schema},
+    };
 
     use super::*;
     use crate::Windows;
@@ -161,7 +164,9 @@ mod tests {
         let pairs = values.iter().flat_map(|first| values.map(|second| (Some(*first), Some(second))));
         let (firsts, seconds): (Vec<_>, Vec<_>) = pairs.chain([(None, Some(1)), (Some(1), None)]).unzip();
         let columns = [firsts, seconds].map(|column| Arc::new(Int64Array::from(column)) as ArrayRef);
-        let (shape, rows) = (Shape::new(&Windows::new(&[]).expect("valid"), Some(2)), columns[0].len());
+        let id =
+            Schema::new(["first", "second"].map(|name| Field::new(name, ArrowType::Int64, true)).to_vec());
+        let (shape, rows) = (Shape::new(&Windows::new(&[]).expect("valid"), Some(&id)), columns[0].len());
         let ids = || -> Vec<Option<Vec<u64>>> {
             let batch = EventBatch::new(&shape, rows, &[], &columns).expect("fits");
             (0..rows).map(|row| Some(batch.row(row)?.id(&shape.layout)?.to_vec())).collect()
