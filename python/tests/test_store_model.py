@@ -15,16 +15,12 @@ from pathlib import Path
 
 import pytest
 from store_model import answers, claims, periods, runs
-from store_model.ageing import OF_TIMERS, AwaitSweep, ExpireSets, RemoveRows, RequestErasure, Sweep
-from store_model.all_loads import OF_ALL_LOADS
+from store_model.ageing import AwaitSweep, ExpireSets, RemoveRows, RequestErasure, Sweep
 from store_model.definitions import TOPIC_CHANGES
-from store_model.leaks import OF_LEAKS
 from store_model.mirrors import OF_MIRRORS, DeleteFile, MirrorFile
 from store_model.model import Model
 from store_model.operations import OPERATIONS
 from store_model.replays import OF_REPLAYS, MapExtra, ReplaySource
-from store_model.shares import OF_SHARES
-from store_model.timeless import OF_TIMELESS
 from store_model.topics import OF_TOPICS, SendChanges
 from store_model.watched_files import OF_SOURCES, CopyFile, Pause, Resume, RetryFiles, WriteFile
 
@@ -54,27 +50,11 @@ def test_the_store_equals_its_model():
 
 
 @pytest.mark.long
-def test_the_fixed_seeds_reach_every_effect():
+def test_the_fixed_seeds_pass():
+    """What they draw changes with the operations, so `test_store_model_effects.py` has a sequence for each effect."""
     done = [passed(seed) for seed in SEEDS]
 
-    reached = sum((run.effects for run in done), effects_that_the_seeds_miss())
-    of_sequences = OF_SOURCES + OF_MIRRORS + OF_REPLAYS + OF_TOPICS + OF_TIMERS + runs.OF_DECISIONS + OF_SHARES
-    of_sequences += OF_TIMELESS + runs.OF_PAST + OF_ALL_LOADS + OF_LEAKS
-    wanted = effects_of(kind for kind in OPERATIONS.values() if kind not in of_sequences)
-    assert [effect for effect in wanted if not reached[effect]] == [], "choose `SEEDS` that reach these effects"
     assert {run.lacked_rows for run in done} == {False, True}, "choose `SEEDS` with a large and with a tiny cache"
-
-
-def effects_that_the_seeds_miss() -> Counter:
-    operations = [
-        OPERATIONS["Push"]("pay", [{"card": 1, "shop": 71, "time": -1, "pid": "a", "amount": 80}]),
-        OPERATIONS["ChangeSchema"]("limits", "added"),
-        OPERATIONS["Release"]("pay", 85),
-        OPERATIONS["Predict"]("cards", True),
-        OPERATIONS["Explain"](3, 0),
-        OPERATIONS["Withdraw"](2, "pay"),
-    ]
-    return replayed(operations)
 
 
 def test_a_planted_mistake_is_found_and_shrunk(monkeypatch):

@@ -30,8 +30,9 @@ class SearchLeaks:
     def run(self, session: Session) -> Iterator[str]:
         if not (stored := _aged(session.model.training_sets, self.age)):
             return
-        if (stored.sample if isinstance(stored, SetInParts) else stored).is_removed:
-            with expect_refusal("leaks", stored):
+        searched = stored.sample if isinstance(stored, SetInParts) else stored
+        if searched.is_removed:
+            with expect_refusal("leaks", searched):
                 session.store.dataset(stored.name).leaks()
             yield "refused"
             return

@@ -38,7 +38,7 @@ NAMED = ("named a set with its model", "named the model of a query", "named the 
 
 
 def operation(weight: int, *effects: str):
-    """Registers an operation: how often it is drawn, and the effects that the fixed seeds or sequences must reach."""
+    """Registers an operation: how often it is drawn, and the effects that a fixed sequence must reach."""
 
     def register(kind: type) -> type:
         kind.weight, kind.effects = weight, effects

@@ -12,6 +12,7 @@ from random import Random
 
 from . import ageing, comparisons, leaks, mirrors, shares, timeless, topics
 from .ageing import OF_AGEING, OF_TIMERS
+from .all_loads import ReplaceAll  # noqa: F401 (a seed must draw the same, whichever tests are imported)
 from .backfills import FillEvents
 from .decisions import RecallChanged, draw_bad_load, draw_wrong_amounts
 from .definitions import CARDS, TOPIC_CHANGES, WRITTEN, Shape, is_topic
@@ -54,7 +55,7 @@ AFTER_COMPARING = (Join, Train, TrainOnView, Promote, Certify, Upgrade)
 AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
 OF_DECISIONS = (RecallChanged, WithdrawFile)
-"""Those whose effects the fixed seeds leave to fixed sequences."""
+"""Those whose effects have their fixed sequences in `test_store_model_decisions.py`."""
 OF_PAST = (ChoosePast, Admit)
 """Those that change what later writes do. A fixed sequence has their effects, too."""
 SOURCES_FROM = 1000
