@@ -23,7 +23,11 @@ def system(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[System]:
         yield SqlTable(f"sqlite:///{tmp_path}/warehouse.db", "main", **source)
 
 
-@pytest.mark.parametrize(("system", "shape"), ONE_OF_EACH, indirect=["system"])
+@pytest.mark.parametrize(
+    ("system", "shape"),
+    [pytest.param(*case, marks=[] if case[0] == "mirror" else pytest.mark.long) for case in ONE_OF_EACH],
+    indirect=["system"],
+)
 def test_a_view_equals_its_table_after_each_kind_of_change(system: System, shape: Shape, tmp_path: Path) -> None:
     follow_random_changes(system, shape, tmp_path, seed=0, steps=1, changes_per_step=9)
 
