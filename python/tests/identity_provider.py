@@ -48,6 +48,7 @@ class Provider:
         self._script = installed.npm("oidc") / "provider.mjs"
         self._directory, self._console, self._port = directory, console, free_port()
         self._process = None
+        self.scopes = ["groups"]
         self.issuer = f"http://127.0.0.1:{self._port}"
         # A client must escape some of these characters.
         self.secret = secrets.token_urlsafe(32) + "+/:%"
@@ -61,6 +62,7 @@ class Provider:
     def start(self, *keys: dict, renewed_s: int | None = None) -> None:
         """Publishes these keys, and signs with the first one. With `renewed_s`, it renews sign-ins for that long."""
         self.stop()
+        self.scopes = ["groups", "offline_access"] if renewed_s else ["groups"]
         settings, log = self._directory / "provider.json", self._directory / "provider.log"
         clients = {"consoles": [self._console], "secret": self.secret}
         settings.write_text(json.dumps({"port": self._port, "keys": keys, "renewed_s": renewed_s, **clients}))

@@ -49,7 +49,7 @@ class World:
 
     def serve(self, name="store", listen=None, keys_file=None, cluster="{}"):
         (self.directory / "oidc.secret").write_text(self.provider.secret + "\n")
-        console = {"url": self.console, "client_secret_file": "oidc.secret", "scopes": ["groups"]}
+        console = {"url": self.console, "client_secret_file": "oidc.secret", "scopes": self.provider.scopes}
         source = {"keys_file": keys_file} if keys_file else {"console": console}
         corp = {"name": "corp", "issuer": self.provider.issuer, "audience": "lineate", **source}
         (self.directory / f"{name}.yaml").write_text(f"oidc: [{json.dumps(corp)}]\ncluster: {cluster}\n")
@@ -128,7 +128,7 @@ def page(browser):
 
 def test_a_person_signs_in_gets_a_token_and_signs_out(running, page):
     world, server, _ = running
-    # She is in 151 groups, of which one has a grant.
+    # She is in 151 groups, of which one has a grant. Only the provider's UserInfo endpoint lists them.
     sign_in(page, f"{world.console}/search?q=v", "ann")
     expect(page).to_have_url(f"{world.console}/search?q=v")
     (cookie,) = (cookie for cookie in page.context.cookies() if cookie["name"] == COOKIE)
@@ -331,9 +331,21 @@ def test_a_browser_comes_back_to_another_node_and_all_nodes_know_it(world, page)
                 store.push("credit/v", [ROW])
 
 
-def token_of(page: Page, world: World, name: str) -> str:
+def token_of(page: Page, world: World, name: str, consent: str = "Allow") -> str:
+    """Signs in, and answers the provider's question whether the sign-in may be renewed."""
     sign_in(page, f"{world.console}/signin/token", name)
+    page.get_by_role("button", name=consent).click()
     return page.locator("#token").inner_text()
+
+
+@long
+def test_a_person_who_denies_renewals_is_signed_in_without_them(world: World, page: Page) -> None:
+    world.provider.start(new_key("one"), renewed_s=600)
+    with world.serve() as server:
+        fill(server)
+        with lineate.connect(server.address, token=token_of(page, world, "ann", consent="Deny")) as store:
+            assert value(store) == 7
+        assert world.provider.refresh_tokens() == []
 
 
 @long

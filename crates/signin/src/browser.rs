@@ -2,6 +2,9 @@
 //!
 //! The parameter `state` carries the nonce, the verifier and the page to return to. It is sealed for a random value in a cookie, so it
 //! opens on any node, but only for the browser that began. Several tabs share that cookie, and each has its own `state`.
+//!
+//! Section 11 lets a provider ignore `offline_access` without `prompt=consent`. But that prompt locks people out of Entra ID if only its
+//! administrators may consent. So a browser takes a second round with the prompt, and only if the first one gave no refresh token.
 
 use std::sync::Arc;
 
@@ -20,7 +23,7 @@ use crate::{
     jwt::Unverified,
     keys,
     options::base_url,
-    provider::Provider,
+    provider::{Provider, Verified},
     seal::{RANDOM_TEXT_BYTES, Seal, random_text},
     session::{Refresh, Session},
     shown,
@@ -33,7 +36,7 @@ pub const FLOW_COOKIE: &str = "__Host-lineate-flow";
 const FLOW_LIFETIME: DurationUs = DurationUs(15 * 60 * 1_000_000);
 /// The longest life of a sign-in, with all its renewals.
 const SIGN_IN_LIFETIME: DurationUs = DurationUs(10 * 3_600 * 1_000_000);
-/// The pause after a renewal whose ID token cannot be verified. Its key may be new.
+/// The pause after a renewal whose ID token cannot be verified, or whose groups cannot be read. Its key may be new.
 const UNVERIFIED_PAUSE: DurationUs = DurationUs(30 * 1_000_000);
 /// The errors of RFC 6749, section 5.2. Any other text is not logged, since it could repeat the refresh token.
 const TOKEN_ERRORS: [&str; 6] = [
@@ -93,7 +96,7 @@ pub struct Callback {
 pub struct Login {
     /// With all groups that the provider has named.
     pub identity: Identity,
-    /// The page of the console to send the browser to.
+    /// Where to send the browser: to a page of the console, or back to the provider for the consent to renewals.
     pub location: String,
 }
 
@@ -107,11 +110,15 @@ struct Flow {
     verifier: String,
     next: String,
     expires_us: i64,
+    /// Whether this is the second round. Release 0.18 does not write it.
+    #[serde(default)]
+    asks_consent: bool,
 }
 
 #[derive(Default, Deserialize)]
 struct TokenResponse {
     id_token: Option<String>,
+    access_token: Option<String>,
     refresh_token: Option<String>,
     /// In seconds. Keycloak sends it, with 0 for no limit.
     refresh_expires_in: Option<Value>,
@@ -203,21 +210,36 @@ impl Console {
         flow_cookie: Option<&str>,
         now: TimestampUs,
     ) -> Result<Departure, Refusal> {
+        let is_own = |value: &&str| value.len() == RANDOM_TEXT_BYTES && URL_SAFE_NO_PAD.decode(value).is_ok();
+        let browser = flow_cookie.filter(is_own).map_or_else(random_text, |value| Ok(value.to_owned()))?;
+        Ok(Departure {
+            location: self.authorization(self.page(next), &browser, false, now).await?,
+            set_cookie: set_cookie(FLOW_COOKIE, &browser, FLOW_LIFETIME),
+        })
+    }
+
+    /// The page of the provider for one round of the flow. `browser` is the value of [`FLOW_COOKIE`].
+    async fn authorization(
+        &self,
+        next: String,
+        browser: &str,
+        asks_consent: bool,
+        now: TimestampUs,
+    ) -> Result<String, Refusal> {
         let mut location = self.endpoints(now).await?.authorization.clone().ok_or_else(|| {
             Refusal::Invalid(format!(
                 "the provider `{}` names no `authorization_endpoint` with https://",
                 self.provider()
             ))
         })?;
-        let is_own = |value: &&str| value.len() == RANDOM_TEXT_BYTES && URL_SAFE_NO_PAD.decode(value).is_ok();
-        let browser = flow_cookie.filter(is_own).map_or_else(random_text, |value| Ok(value.to_owned()))?;
         let flow = Flow {
             nonce: random_text()?,
             verifier: random_text()?,
-            next: self.page(next),
+            next,
             expires_us: now.saturating_add(FLOW_LIFETIME).0,
+            asks_consent,
         };
-        let state = format!("{}.{}", self.provider(), self.flows.seal(&flow, &browser)?);
+        let state = format!("{}.{}", self.provider(), self.flows.seal(&flow, browser)?);
         location
             .query_pairs_mut()
             .append_pair("response_type", "code")
@@ -227,11 +249,9 @@ impl Console {
             .append_pair("state", &state)
             .append_pair("nonce", &flow.nonce)
             .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, flow.verifier.as_bytes())))
-            .append_pair("code_challenge_method", "S256");
-        Ok(Departure {
-            location: location.into(),
-            set_cookie: set_cookie(FLOW_COOKIE, &browser, FLOW_LIFETIME),
-        })
+            .append_pair("code_challenge_method", "S256")
+            .extend_pairs(asks_consent.then_some(("prompt", "consent")));
+        Ok(location.into())
     }
 
     /// Finishes a sign-in that any node has begun.
@@ -255,9 +275,8 @@ impl Console {
         flow_cookie: Option<&str>,
         now: TimestampUs,
     ) -> Result<(Login, Renewal), Refusal> {
-        let sealed = callback.state.split_once('.').zip(flow_cookie);
-        let flow = sealed.and_then(|((_, sealed), browser)| self.flows.open::<Flow>(sealed, browser));
-        let Some(flow) = flow.filter(|flow| now.0 < flow.expires_us) else {
+        let flow = self.flow_of(callback, flow_cookie).filter(|flow| now.0 < flow.expires_us);
+        let Some((flow, browser)) = flow.zip(flow_cookie) else {
             let why = "this sign-in took too long, or began in another browser, or this browser blocks cookies; sign in again";
             return Err(Refusal::Invalid(why.to_owned()));
         };
@@ -280,7 +299,7 @@ impl Console {
             )));
         };
         let (token, response) = self.exchange(code, &flow.verifier, now).await?;
-        let verified = self.provider.verify(&Unverified::parse(&token)?, now).await?;
+        let mut verified = self.provider.verify(&Unverified::parse(&token)?, now).await?;
         let claim = |name: &str| verified.claims.get(name).and_then(Value::as_str);
         if claim("nonce") != Some(flow.nonce.as_str())
             || claim("azp").is_some_and(|client| client != self.client.id)
@@ -289,11 +308,61 @@ impl Console {
                 "the token of the provider is for another sign-in; sign in again".to_owned(),
             ));
         }
+        // A server that cannot reach the endpoint still lets people in whose grants need no group.
+        self.complete_groups(&mut verified, &response, now).await;
         let due_us = response.due_us(verified.identity.expires, now);
         let ends_us = now.saturating_add(SIGN_IN_LIFETIME).0;
         let refresh = response.refresh_token.map(|token| Refresh { token, due_us, ends_us });
-        let login = Login { identity: verified.identity, location: format!("{}{}", self.url, flow.next) };
-        Ok((login, Renewal(refresh)))
+        let lacks_refresh = refresh.is_none() && self.scope.split(' ').any(|scope| scope == "offline_access");
+        if lacks_refresh && flow.asks_consent {
+            tracing::warn!(
+                provider = self.provider(),
+                "a provider issues no refresh token even with consent; allow that there, or remove `offline_access` from `scopes`"
+            );
+        }
+        let location = if lacks_refresh && !flow.asks_consent {
+            self.authorization(flow.next, browser, true, now).await?
+        } else {
+            format!("{}{}", self.url, flow.next)
+        };
+        Ok((Login { identity: verified.identity, location }, Renewal(refresh)))
+    }
+
+    /// The page to go on to, if the callback ends a second round without the consent. The first round has signed the browser in. Internal.
+    #[doc(hidden)]
+    pub fn page_without_consent(&self, callback: &Callback, flow_cookie: Option<&str>) -> Option<String> {
+        let flow = self.flow_of(callback, flow_cookie)?;
+        (flow.asks_consent && callback.code.is_none()).then(|| format!("{}{}", self.url, flow.next))
+    }
+
+    fn flow_of(&self, callback: &Callback, flow_cookie: Option<&str>) -> Option<Flow> {
+        self.flows.open(callback.state.split_once('.')?.1, flow_cookie?)
+    }
+
+    /// Asks the `userinfo_endpoint` for the groups if the ID token has no claim for them. Logs a failure, and then returns false.
+    async fn complete_groups(
+        &self,
+        verified: &mut Verified,
+        response: &TokenResponse,
+        now: TimestampUs,
+    ) -> bool {
+        let address = self.endpoints(now).await.ok().and_then(|endpoints| endpoints.user_info.clone());
+        let (None, Some(address), Some(access_token)) =
+            (self.provider.groups(&verified.claims), address, &response.access_token)
+        else {
+            return true;
+        };
+        let why = match self.fetcher.user_info(&address, access_token).await {
+            // Section 5.3.2: the access token could have been exchanged for that of another user.
+            Ok(claims) if claims.get("sub") == verified.claims.get("sub") => {
+                verified.identity.groups = self.provider.groups(&claims).unwrap_or_default();
+                return true;
+            }
+            Ok(_) => format!("{address} answers with another `sub` than the ID token"),
+            Err(why) => why,
+        };
+        tracing::warn!(provider = self.provider(), %why, "the groups of a sign-in cannot be read");
+        false
     }
 
     /// The value of a header `set-cookie` that signs a browser in, until its token expires and for an hour at most.
@@ -364,19 +433,24 @@ impl Console {
             Ok(parsed) => self.provider.verify(&parsed, now).await,
             Err(why) => Err(why),
         };
-        let verified = match checked {
+        // The old refresh token may be used up, so the next attempt needs the new one.
+        let retry =
+            |token: String| Some(Refresh { token, due_us: now.saturating_add(UNVERIFIED_PAUSE).0, ends_us });
+        let mut verified = match checked {
             Ok(verified) => verified,
             Err(why) => {
                 tracing::warn!(provider, %why, "the ID token of a renewal cannot be verified");
-                // The old refresh token may be used up, so the next attempt needs the new one.
-                let due_us = now.saturating_add(UNVERIFIED_PAUSE).0;
-                return Ok(Session { refresh: Some(Refresh { token, due_us, ends_us }), ..session });
+                return Ok(Session { refresh: retry(token), ..session });
             }
         };
         let client = verified.claims.get("azp").and_then(Value::as_str);
         if verified.identity.user != session.user || client.is_some_and(|client| client != self.client.id) {
             tracing::warn!(provider, "the ID token of a renewal is for another user or client");
             return Ok(session);
+        }
+        // An outage neither takes the groups from a person, nor extends them.
+        if !self.complete_groups(&mut verified, &response, now).await && !session.groups.is_empty() {
+            return Ok(Session { refresh: retry(token), ..session });
         }
         let next = self.session(&verified.identity, now);
         let refresh = Refresh { token, due_us: response.due_us(verified.identity.expires, now), ends_us };

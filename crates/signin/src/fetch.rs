@@ -7,6 +7,7 @@ use serde::Deserialize;
 use url::{Url, form_urlencoded::byte_serialize};
 
 use crate::{
+    jwt::Claims,
     options::{is_loopback, is_protected},
     shown,
 };
@@ -30,6 +31,7 @@ pub(crate) struct Endpoints {
     pub(crate) authorization: Option<Url>,
     pub(crate) token: Option<Url>,
     pub(crate) revocation: Option<Url>,
+    pub(crate) user_info: Option<Url>,
     /// Whether the provider takes the secret of a client only in the form, and not in a header.
     pub(crate) wants_secret_in_form: bool,
 }
@@ -41,6 +43,7 @@ struct Discovery {
     authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
     revocation_endpoint: Option<String>,
+    userinfo_endpoint: Option<String>,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
@@ -91,6 +94,7 @@ impl Fetcher {
             authorization: document.authorization_endpoint.and_then(|text| self.endpoint(&text)),
             token: document.token_endpoint.and_then(|text| self.endpoint(&text)),
             revocation: document.revocation_endpoint.and_then(|text| self.endpoint(&text)),
+            user_info: document.userinfo_endpoint.and_then(|text| self.endpoint(&text)),
             wants_secret_in_form: supports("client_secret_post") && !supports("client_secret_basic"),
         })
     }
@@ -98,13 +102,15 @@ impl Fetcher {
     pub(crate) async fn get(&self, address: &str) -> Result<Vec<u8>, String> {
         // Kubernetes serves its keys only with the second type.
         let request = self.client.get(address).header(ACCEPT, "application/json, application/jwk-set+json");
-        match send(request).await.map_err(|why| format!("{address} {why}"))? {
-            (StatusCode::OK, body) => Ok(body),
-            (status, _) if status.is_redirection() => {
-                Err(format!("{address} redirects, which is not followed"))
-            }
-            (status, _) => Err(format!("{address} answers {status}")),
-        }
+        document(request).await.map_err(|why| format!("{address} {why}"))
+    }
+
+    /// Reads the claims about the owner of an access token (OpenID Connect Core 1.0, section 5.3).
+    pub(crate) async fn user_info(&self, address: &Url, access_token: &str) -> Result<Claims, String> {
+        let request = self.client.get(address.clone()).header(ACCEPT, "application/json");
+        let body =
+            document(request.bearer_auth(access_token)).await.map_err(|why| format!("{address} {why}"))?;
+        serde_json::from_slice(&body).map_err(|_| format!("{address} does not answer with plain JSON"))
     }
 
     /// Posts a form as a client (RFC 6749, section 2.3.1).
@@ -131,6 +137,14 @@ impl Fetcher {
     /// An address from discovery, if it is as safe as that of the issuer.
     fn endpoint(&self, text: &str) -> Option<Url> {
         Url::parse(text).ok().filter(|url| is_protected(url) && (url.scheme() == "https") == self.has_tls)
+    }
+}
+
+async fn document(request: RequestBuilder) -> Result<Vec<u8>, String> {
+    match send(request).await? {
+        (StatusCode::OK, body) => Ok(body),
+        (status, _) if status.is_redirection() => Err("redirects, which is not followed".to_owned()),
+        (status, _) => Err(format!("answers {status}")),
     }
 }
 

@@ -57,6 +57,16 @@ impl Provider {
         format!("group:{}:", self.name)
     }
 
+    /// The full names of the groups in some claims, sorted and distinct. Returns `None` without the claim for groups.
+    pub(crate) fn groups(&self, claims: &Claims) -> Option<Vec<String>> {
+        let (listed, prefix) = (self.groups_in(claims)?, self.group_prefix());
+        let mut groups: Vec<String> =
+            jwt::texts(Some(listed)).map(|group| format!("{prefix}{group}")).collect();
+        groups.sort_unstable();
+        groups.dedup();
+        Some(groups)
+    }
+
     /// The claim with the groups. Its whole name comes first, since some providers name claims by URLs, which have dots.
     fn groups_in<'a>(&self, claims: &'a Claims) -> Option<&'a Value> {
         claims.get(&self.groups_claim).or_else(|| {
@@ -75,11 +85,7 @@ impl Provider {
         if expires <= now {
             return Err(Refusal::Invalid(jwt::EXPIRED.to_owned()));
         }
-        let prefix = self.group_prefix();
-        let mut groups: Vec<String> =
-            jwt::texts(self.groups_in(&claims)).map(|group| format!("{prefix}{group}")).collect();
-        groups.sort_unstable();
-        groups.dedup();
+        let groups = self.groups(&claims).unwrap_or_default();
         Ok(Verified { identity: Identity { user, groups, expires }, claims, validity })
     }
 }

@@ -1,5 +1,6 @@
 // An OpenID provider on loopback, which accepts any name: node provider.mjs SETTINGS.json
 // The settings have its `port`, its private `keys`, of which the first signs, the `consoles` that it knows, and the `secret` of its clients.
+// As the specification has it, groups are only at its UserInfo endpoint, and a refresh token needs `offline_access` with `prompt=consent`.
 // With `renewed_s`, its ID tokens and refresh tokens last that long. A second use of a refresh token then ends the sign-in.
 // `accounts` is read for each request. It has the groups of some people, or null if they are disabled.
 // It prints a line when it listens, one for each fetch of its keys, and each refresh token.
@@ -37,8 +38,6 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
   ],
   pkce: { required: () => true },
   claims: { openid: ["sub"], groups: ["groups"] },
-  conformIdTokenClaims: false,
-  issueRefreshToken: () => Boolean(renewed_s),
   rotateRefreshToken: true,
   ttl: {
     IdToken: renewed_s ?? 7200,
@@ -72,12 +71,16 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
 provider.use(async (context, next) => {
   if (context.path === "/jwks") console.log("keys fetched");
   if (!context.path.startsWith("/interaction/")) return next();
-  const accountId = context.query.login;
+  const { params, session } = await provider.interactionDetails(context.req, context.res);
+  const { login, consent } = context.query;
+  if (params.prompt === "consent" && !consent) {
+    return show(context, '<form><button name="consent" value="yes">Allow</button><button name="consent" value="no">Deny</button></form>');
+  }
+  const accountId = login ?? session?.accountId;
   if (!accountId) return show(context, '<form><input name="login" aria-label="Name"><button>Continue</button></form>');
-  const { params } = await provider.interactionDetails(context.req, context.res);
   const grant = new provider.Grant({ accountId, clientId: params.client_id });
   grant.addOIDCScope(params.scope);
-  const result = { login: { accountId }, consent: { grantId: await grant.save() } };
+  const result = consent === "no" ? { error: "access_denied" } : { login: { accountId }, consent: { grantId: await grant.save() } };
   context.redirect(await provider.interactionResult(context.req, context.res, result));
 });
 provider.on("refresh_token.saved", (token) => console.log(`refresh token ${token.jti}`));

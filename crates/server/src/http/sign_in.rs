@@ -76,6 +76,9 @@ async fn finish(State(app): State<App>, Query(callback): Query<Callback>, header
     else {
         return refuse(&Refusal::Invalid("this store has not begun this sign-in; sign in again".to_owned()));
     };
+    if let Some(page) = console.page_without_consent(&callback, cookie(&headers, FLOW_COOKIE)) {
+        return Redirect::to(&page).into_response();
+    }
     let (login, renewal) =
         match console.finish_renewable(&callback, cookie(&headers, FLOW_COOKIE), app.now()).await {
             Ok(finished) => finished,

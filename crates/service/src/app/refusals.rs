@@ -115,8 +115,8 @@ impl App {
     pub(super) fn missing_grant(&self, role: &str, options: &str) -> Error {
         let caller = self.principal();
         let about_groups = if self.caller().is_signed_in_without_groups() {
-            " (its token lists no group with a grant; groups that a provider moves to `_claim_names` are not read, and Entra ID does \
-             that beyond 200)"
+            " (its token lists no group with a grant; if it should, check `groups_claim` and `scopes` in the setting `oidc`; groups \
+             that a provider moves to `_claim_names` are not read)"
         } else {
             ""
         };

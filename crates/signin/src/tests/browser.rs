@@ -27,9 +27,13 @@ pub(super) struct Begun {
 }
 
 pub(super) fn node(mock: &Mock, secret: &str) -> Providers {
+    node_with_scope(mock, secret, "groups")
+}
+
+fn node_with_scope(mock: &Mock, secret: &str, scope: &str) -> Providers {
     let file = NamedTempFile::new().expect("a file");
     fs::write(&file, format!("{secret}\n")).expect("writes");
-    let scopes = vec!["groups".to_owned(), "openid".to_owned()];
+    let scopes = vec![scope.to_owned(), "openid".to_owned()];
     let console =
         ConsoleOptions { url: CONSOLE.to_owned(), client_secret_file: file.path().to_owned(), scopes };
     Providers::new(vec![ProviderOptions { console: Some(console), ..options(&mock.issuer) }])
@@ -57,7 +61,7 @@ impl Begun {
         mock.answer(
             "/token",
             200,
-            json!({"id_token": key.sign(&claims(&mock.issuer, &changes))}).to_string(),
+            json!({"id_token": key.sign(&claims(&mock.issuer, &changes)), "access_token": "a"}).to_string(),
         );
         self.callback(json!({"code": "the-code", "iss": mock.issuer}))
     }
@@ -140,6 +144,53 @@ async fn only_the_browser_that_began_can_finish_with_its_own_token() {
     assert_invalid(console.finish(&callback, own, now()).await, "`client_secret_file`");
     mock.answer("/token", 502, String::new());
     assert!(console.finish(&callback, own, now()).await.is_err_and(|refusal| refusal.is_unavailable()));
+}
+
+#[tokio::test]
+async fn consent_is_asked_for_once_and_only_without_a_refresh_token() {
+    let key = Key::new("one");
+    let mock = Mock::start(&key).await;
+    let node = node_with_scope(&mock, "secret", "offline_access");
+    let (first, console, page) =
+        (begin(&node, "/sql", None).await, &node.consoles()[0], format!("{CONSOLE}sql"));
+    let (callback, own) = (first.answer(&mock, &key, json!({})), Some(first.cookie.as_str()));
+    let login = console.finish(&callback, own, now()).await.expect("finishes");
+    let query = fields(Url::parse(&login.location).expect("an address").query().expect("a query"));
+    let second = Begun { query, cookie: first.cookie.clone() };
+    assert!(!first.query.contains_key("prompt") && second.query["prompt"] == "consent");
+    let granted = second.answer(&mock, &key, json!({}));
+    assert_eq!(console.finish(&granted, own, now()).await.expect("finishes").location, page);
+
+    let [refused, declined] =
+        [&first, &second].map(|round| round.callback(json!({"error": "access_denied"})));
+    let pages = [&refused, &granted, &declined].map(|answer| console.page_without_consent(answer, own));
+    assert_eq!(pages, [None, None, Some(page.clone())]);
+
+    let id_token = key.sign(&claims(&mock.issuer, &json!({"nonce": first.query["nonce"]})));
+    mock.answer("/token", 200, json!({"id_token": id_token, "refresh_token": "r"}).to_string());
+    assert_eq!(console.finish(&callback, own, now()).await.expect("finishes").location, page);
+}
+
+#[tokio::test]
+async fn groups_that_the_id_token_lacks_come_from_the_user_info_of_the_same_user() {
+    let key = Key::new("one");
+    let mock = Mock::start(&key).await;
+    let node = node(&mock, "secret");
+    for (in_token, status, subject, expected) in [
+        (json!(null), 200, json!("ann"), vec!["group:corp:asked"]),
+        (json!(null), 200, json!("bob"), vec![]),
+        (json!(null), 200, json!(null), vec![]),
+        (json!(null), 503, json!("ann"), vec![]),
+        (json!(["signed"]), 200, json!("ann"), vec!["group:corp:signed"]),
+        (json!([]), 200, json!("ann"), vec![]),
+    ] {
+        mock.answer("/me", status, json!({"sub": subject, "groups": ["asked"]}).to_string());
+        let begun = begin(&node, "", None).await;
+        let callback = begun.answer(&mock, &key, json!({"groups": in_token}));
+        let login = node.consoles()[0].finish(&callback, Some(&begun.cookie), now()).await.expect("finishes");
+        assert_eq!(login.identity.groups, expected, "{in_token} {status} {subject}");
+    }
+    assert_eq!(mock.requests("/me").len(), 4);
 }
 
 #[tokio::test]

@@ -114,6 +114,7 @@ impl Mock {
             "authorization_endpoint": format!("{issuer}/authorize?tenant=1"),
             "token_endpoint": format!("{issuer}/token"),
             "revocation_endpoint": format!("{issuer}/revoke"),
+            "userinfo_endpoint": format!("{issuer}/me"),
         });
         document.as_object_mut().expect("an object").extend(changes.as_object().expect("an object").clone());
         self.answer(DISCOVERY, 200, document.to_string());

@@ -50,6 +50,7 @@ impl Day {
     async fn begin(refresh_token: &str) -> Self {
         let key = Key::new("one");
         let mock = Mock::start(&key).await;
+        mock.answer("/me", 200, json!({"sub": "ann"}).to_string());
         let node = Arc::new(node(&mock, "secret"));
         let begun = begin(&node, "", None).await;
         let day = Self { key, mock, node, start: now(), token: String::new() };
@@ -65,8 +66,9 @@ impl Day {
     fn issue(&self, expires_s: i64, refresh_token: Option<&str>, mut changes: Value) {
         changes["exp"] = json!(self.at(expires_s).0 / 1_000_000);
         let id_token = self.key.sign(&claims(&self.mock.issuer, &changes));
-        let answer =
+        let mut answer =
             json!({"id_token": id_token, "refresh_token": refresh_token, "refresh_expires_in": 1_800});
+        answer["access_token"] = json!("a");
         self.mock.answer("/token", 200, answer.to_string());
     }
 
@@ -167,6 +169,24 @@ async fn an_outage_suspends_a_sign_in_until_it_is_renewed() {
     day.issue(600, Some("r2"), json!({}));
     day.verify(350).await.expect("is renewed");
     assert_eq!(day.used(), ["r0", "r0", "r0", "r1"]);
+}
+
+#[tokio::test]
+async fn only_a_sign_in_with_groups_waits_for_the_user_info() {
+    let day = Day::begin("r0").await;
+    day.mock.answer("/me", 503, String::new());
+    day.issue(600, Some("r1"), json!({}));
+    assert!(day.verify(300).await.is_err_and(|refusal| refusal.is_unavailable()));
+    day.mock.answer("/me", 200, json!({"sub": "ann", "groups": ["new"]}).to_string());
+    assert_eq!(day.verify(330).await.expect("is renewed").groups, ["group:corp:new"]);
+    assert_eq!(day.used(), ["r0", "r1"]);
+
+    day.mock.answer("/me", 200, json!({"sub": "ann"}).to_string());
+    day.issue(900, None, json!({}));
+    assert!(day.verify(600).await.expect("is renewed").groups.is_empty());
+    day.mock.answer("/me", 503, String::new());
+    day.issue(1_200, None, json!({}));
+    assert_eq!(day.verify(900).await.expect("is renewed").expires.0 / 1_000_000, day.at(1_200).0 / 1_000_000);
 }
 
 #[tokio::test]
