@@ -49,7 +49,7 @@ pub(crate) const TASKS: Option<TaskPlugin> =
 #[cfg(not(feature = "sql"))]
 pub(crate) const TASKS: Option<TaskPlugin> = None;
 
-/// Reads Kafka, PostgreSQL and Delta tables.
+/// Reads Kafka, PostgreSQL, Delta tables, warehouses and Iceberg.
 #[cfg(feature = "connectors")]
 pub(crate) const CONNECTORS: Option<Connectors> = Some(lineate_connectors::CONNECTORS);
 #[cfg(not(feature = "connectors"))]
@@ -82,7 +82,7 @@ pub(crate) fn shortcoming() -> Option<String> {
     let parts = [
         (IS_OPTIMISED, "is not optimised"),
         (SQL.is_some(), "has no SQL, on-demand features or joins on other nodes"),
-        (CONNECTORS.is_some(), "reads no Kafka, PostgreSQL or Delta tables"),
+        (CONNECTORS.is_some(), "reads no Kafka, databases or Delta tables"),
     ];
     let lacks: Vec<&str> = parts.into_iter().filter(|(has, _)| !has).map(|(_, lack)| lack).collect();
     let advice = "for real work: cargo install --locked --path crates/lineate";

@@ -74,10 +74,10 @@ impl Task {
                 sleep(TICK).await;
                 continue;
             };
-            let (why, longest) = (self.without_secrets(&why), self.longest_pause(last.as_ref()));
+            let (why, paid_period) = (self.without_secrets(&why), self.paid_period(last.as_ref()));
             self.observe(|seen| {
                 let before = seen.failure.take();
-                pause = if before.is_some() { longest.min(2 * pause) } else { FIRST_PAUSE };
+                pause = if before.is_some() { next_pause(pause, paid_period) } else { FIRST_PAUSE };
                 if before.is_none() {
                     // The error can quote a row, so it is only in the status.
                     tracing::warn!(project = %self.project, view = %self.view, "a source is retrying; `lineate source status` says why");
@@ -88,14 +88,11 @@ impl Task {
         }
     }
 
-    /// Each attempt at a warehouse can be a query that costs money, so its pauses grow up to its period.
-    fn longest_pause(&self, source: Option<&Source>) -> Duration {
-        match source {
-            Some(source) if self.connections.is_read_by_python(&self.project, &source.connection) => {
-                LONGEST_PAUSE.max(Duration::from_micros(source.every.0.unsigned_abs()))
-            }
-            _ => LONGEST_PAUSE,
-        }
+    /// The period of a source that reads a warehouse, where each attempt can be a query that costs money.
+    fn paid_period(&self, source: Option<&Source>) -> Option<Duration> {
+        let paid =
+            source.filter(|source| self.connections.is_read_by_python(&self.project, &source.connection));
+        paid.map(|source| Duration::from_micros(source.every.0.unsigned_abs()))
     }
 
     /// Follows the source from its stored position on. `last` is its definition at the previous attempt.
@@ -162,5 +159,30 @@ impl Task {
     /// A step that only stores how current the source is.
     pub(crate) fn step(&self) -> SourceStep {
         SourceStep { complete_until: self.complete_until(), ..SourceStep::default() }
+    }
+}
+
+/// The pause after a further failure. The pauses of a warehouse grow up to its period.
+fn next_pause(pause: Duration, paid_period: Option<Duration>) -> Duration {
+    LONGEST_PAUSE.max(paid_period.unwrap_or_default()).min(2 * pause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_half_a_minute_or_the_period_of_a_warehouse() {
+        let pauses_s = |period_s: Option<u64>| -> Vec<u64> {
+            let next = |pause: &Duration| Some(next_pause(*pause, period_s.map(Duration::from_secs)));
+            std::iter::successors(Some(FIRST_PAUSE), next)
+                .skip(1)
+                .take(9)
+                .map(|pause| pause.as_secs())
+                .collect()
+        };
+        assert_eq!(pauses_s(None), [1, 2, 4, 8, 16, 30, 30, 30, 30]);
+        assert_eq!(pauses_s(Some(1)), pauses_s(None));
+        assert_eq!(pauses_s(Some(100)), [1, 2, 4, 8, 16, 32, 64, 100, 100]);
     }
 }
