@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import datetime
+import functools
 from collections.abc import Iterable
 from types import UnionType
+from typing import Any, TypeVar
 
 from .errors import InvalidError, WrongTypeError
 
+_Class = TypeVar("_Class", bound=type)
 _Single = str | int | float | datetime.timedelta | None
 """Where the server expects text, it also takes a number."""
 
@@ -46,6 +49,21 @@ def check_values(definition: object, name: str, kinds: type | UnionType, expecte
             raise WrongTypeError(
                 f"`{name}` of `{type(definition).__name__}` has {_shown(value)} for `{key}`; give {expected}"
             )
+
+
+def needing_windows(function: _Class) -> _Class:
+    """Makes the class of an aggregate say how to write a missing `over`, which stays required in its signature."""
+    initialise = vars(function)["__init__"]
+
+    @functools.wraps(initialise)
+    def checked(self: object, *arguments: Any, **options: Any) -> None:
+        if "over" not in options:
+            advice = 'add `over="30d"` for the last 30 days, or `over="all"` for all earlier events'
+            raise WrongTypeError(f"`{type(self).__name__}` needs a window; {advice}")
+        initialise(self, *arguments, **options)
+
+    function.__init__ = checked  # type: ignore[misc]
+    return function
 
 
 def check_windows(aggregate: object) -> None:

@@ -13,7 +13,15 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from . import _html
-from ._fields import check_instance, check_not_column, check_several, check_single, check_values, check_windows
+from ._fields import (
+    check_instance,
+    check_not_column,
+    check_several,
+    check_single,
+    check_values,
+    check_windows,
+    needing_windows,
+)
 from ._times import TimeLike, from_us, to_us
 from .errors import InvalidError, WrongTypeError
 from .files import FileOptions, _stated
@@ -275,6 +283,7 @@ class View(_Usable):
         return _html.section(f"View {self.name}", facts, *tables)
 
 
+@needing_windows
 @dataclass(frozen=True)
 class Aggregate:
     """A function of the events in some windows, such as `Sum`. Events whose value is null are skipped."""
@@ -332,6 +341,7 @@ class Aggregate:
         return _without_empty(fields)
 
 
+@needing_windows
 @dataclass(frozen=True)
 class Count(Aggregate):
     """The number of events, or of those with a value: `Count(over=["1h"])`."""
@@ -342,6 +352,7 @@ class Count(Aggregate):
     """Halves the weight of an event whenever it gets so much older. The result is a float."""
 
 
+@needing_windows
 @dataclass(frozen=True)
 class Sum(Aggregate):
     """The exact sum, rounded once: `Sum("amount", over=["1h", "30d"])`. It is 0 without events."""
@@ -390,6 +401,7 @@ class Distinct(Aggregate):
     _FUNCTION = "distinct"
 
 
+@needing_windows
 @dataclass(frozen=True)
 class Percentile(Aggregate):
     """The value with the nearest rank, to eight significant bits: `Percentile("amount", at=0.95, over=["7d"])`."""
@@ -399,6 +411,7 @@ class Percentile(Aggregate):
     """From 0 to 1."""
 
 
+@needing_windows
 @dataclass(frozen=True)
 class LastK(Aggregate):
     """A list of the latest values, the latest first: `LastK("amount", k=3, over=["1d"])`."""
@@ -412,6 +425,7 @@ class LastK(Aggregate):
     aligned. By default, it is skipped."""
 
 
+@needing_windows
 @dataclass(frozen=True)
 class TopK(Aggregate):
     """A list of the most frequent values: `TopK("category", k=3, over="90d")`. Of equally frequent ones, the least
@@ -427,6 +441,7 @@ class Mode(Aggregate):
     _FUNCTION = "mode"
 
 
+@needing_windows
 @dataclass(frozen=True)
 class Histogram(Aggregate):
     """A map of the `k` most frequent values to their counts: `Histogram("genre", k=64, over="365d")`."""

@@ -13,6 +13,7 @@ from .errors import in_python
 
 _MARKS = {1: ("+", "new"), 2: ("~", "changed"), 3: ("=", "unchanged")}
 _WARNING = "warning: "
+_OF_MEMORY = ("lookups need ", "for `over: all`, they also need ")
 _EXPRESSION = re.compile(r"(\w+) \S+ = ")
 """The detail of a service that has the name, the type and the expression of an on-demand feature."""
 
@@ -101,8 +102,10 @@ class Plan:
 
 
 def _news(change: Change) -> list[str]:
-    """The details without warnings, and without the expressions that a changed service keeps."""
+    """The details without warnings, memory for windows without events, and expressions that a changed service keeps."""
     details = [detail for detail in change.details if not detail.startswith(_WARNING)]
+    if any(": now about 0 events," in detail for detail in details):
+        return [detail for detail in details if not detail.startswith(_OF_MEMORY)]
     if change.kind == "new" or not change.name.startswith("service "):
         return details
     # Other details begin with `+ NAME` or `NAME: ` if that feature is added or changed.

@@ -407,7 +407,13 @@ class Store:
             if not once or again or replace:
                 raise InvalidError("`once` needs a name that is not empty, and excludes `again` and `replace`")
             self._client.check_once()
-        sources = _sources(data, name, on_progress)
+        try:
+            sources = _sources(data, name, on_progress)
+        except (NotFoundError, WrongTypeError) as error:
+            is_view = isinstance(view, View | Aggregates) or (isinstance(view, str) and not os.path.isfile(view))
+            if is_view or not isinstance(data, str | View):
+                raise
+            raise type(error)("the view comes first and its rows second, as in `store.ingest(view, data)`") from None
         self._edits.warn_if_edited(view)
         request = _wire.IngestRequest(
             view=self._client.reference(_name(view)),

@@ -29,7 +29,11 @@ def test_a_preview_has_the_warnings_of_its_plan(shared):
     shared.apply(posts, quiet=True)
     shared.ingest(posts, pd.DataFrame({"id": 1, "at": DAY, "kind": [1, 2]}))
     service = lineate.Service("s", [counts("n", posts)], on_demand={"share": "n__some_30d / n__all_30d"})
-    (planned,) = shared.plan(service).warnings
+    plan = shared.plan(service)
+    (planned,) = plan.warnings
+    assert "now about 0 events" in str(plan.changes) and "lookups need" not in str(plan)
+    lifetime = lineate.Aggregates("n", USER, posts, {"ever": lineate.Count(over="all")})
+    assert "they also need" in str(shared.plan(lifetime).changes) and "also need" not in str(shared.plan(lifetime))
     with pytest.warns(lineate.DataWarning) as caught:
         shared.preview(LABELS, service)
     assert [str(one.message) for one in caught] == [planned.replace("s@v1", "`s`")]
@@ -40,7 +44,9 @@ def test_the_plan_of_the_command_leaves_out_what_stays(shared, tmp_path):
         return f"""
             project: main
             entities: [{{name: user, keys: [{{name: id, type: int64}}]}}]
-            views: [{{name: base, entity: user, features: [{{name: x, type: int64}}]}}]
+            views:
+              - {{name: base, entity: user, identity: row, features: [{{name: x, type: int64}}]}}
+              - {{name: counted, entity: user, events: base, aggregates: [{{name: n, count: "*", over: [7d]}}]}}
             services:
               - name: sums
                 features: [base.x]
@@ -48,16 +54,18 @@ def test_the_plan_of_the_command_leaves_out_what_stays(shared, tmp_path):
         """
 
     program = Lineate(tmp_path, ("--addr", shared.address))
-    program.json("apply", "-", stdin=definitions(2))
+    printed = program.run("apply", "-", "--plan", stdin=definitions(2)).stdout
+    assert "from the events of base" in printed and "0 events" not in printed
+    assert "now about 0 events" in str(program.json("apply", "-", stdin=definitions(2))["changes"])
     printed = program.run("apply", "-", "--plan", stdin=definitions(3)).stdout
     assert printed.splitlines()[:2] == ["project main", "~ service sums@v2  changed"]
     assert "base__x + 3" in printed and "kept" not in printed and "= view" not in printed
     changes = program.json("apply", "-", "--plan", stdin=definitions(3))["changes"]
-    assert [change["kind"] for change in changes] == ["unchanged", "unchanged", "changed"]
+    assert [change["kind"] for change in changes] == ["unchanged", "unchanged", "unchanged", "changed"]
     assert any(detail.startswith("kept ") for detail in changes[-1]["details"])
 
 
-def test_null_keys_are_counted_and_swapped_columns_are_named(shared):
+def test_null_keys_are_counted_and_swapped_columns_are_named(shared, tmp_path):
     view = events("owned")
     shared.apply(view, quiet=True)
     data = pd.DataFrame({"id": pd.array([1, None, None, 4], "Int64"), "at": DAY, "kind": 1})
@@ -67,7 +75,13 @@ def test_null_keys_are_counted_and_swapped_columns_are_named(shared):
     data = data.dropna(subset="id").rename(columns={"at": "CreationDate"})
     with pytest.raises(lineate.InvalidError, match=r'swap the two sides.*`columns=\{"at": "CreationDate"\}`'):
         shared.ingest(view, data, columns={"CreationDate": "at"})
-    assert shared.ingest(view, data, columns={"at": "CreationDate"}) == 2
+    for rows in (data, __file__):
+        with pytest.raises(lineate.NotFoundError, match=re.escape("`store.ingest(view, data)`")):
+            shared.ingest(rows, "owned")
+    load = shared.ingest(view, data, columns={"at": "CreationDate"})
+    assert load == 2
+    shown = Lineate(tmp_path, ("--addr", shared.address)).run("show", load.node).stdout
+    assert re.search(r"principal +local:\w", shown), shown
 
 
 def test_a_schedule_ends_at_until(shared):
@@ -108,6 +122,10 @@ def test_a_passed_monitor_shows_its_metric():
         (lambda store: store.training_set(LABELS, "s", split=0.2), '"key:80,20"'),
         (lambda store: store.preview(lineate.Service("s", ["posts.*"]), LABELS), "`store.preview(labels, service)`"),
         (lambda store: store.get({"id": 1}, "s"), "`store.get(service, entities)`"),
+        (lambda store: store.ingest(LABELS, events("posts")), "`store.ingest(view, data)`"),
+        (lambda _: lineate.Sum("amount"), '`Sum` needs a window; add `over="30d"`'),
+        (lambda _: lineate.Avg("amount", "7d"), '`Avg` needs a window; add `over="30d"`'),
+        (lambda _: lineate.TopK("kind", k=3), '`TopK` needs a window; add `over="30d"`'),
         (lambda store: store.get("s", 1), '{"user_id": 7}'),
         (lambda store: store.get("s", ["a", "b"]), '{"user_id": [7, 8]}'),
     ],
@@ -115,6 +133,24 @@ def test_a_passed_monitor_shows_its_metric():
 def test_a_wrong_argument_gets_an_example(shared, mistake, advice):
     with pytest.raises(lineate.WrongTypeError, match=re.escape(advice)):
         mistake(shared)
+
+
+@pytest.mark.parametrize(
+    ("where", "advice"),
+    [
+        ('kind = "paid"', "Text takes single quotes: 'paid'"),
+        ('kind = "Paid"', "Text takes single quotes: 'Paid'"),
+        ("kind <> Paid", "Text takes single quotes: 'Paid'"),
+        ("kind IN (1, paid)", "Text takes single quotes: 'paid'"),
+        ("kind = paid twice", "text takes single quotes"),
+        ("knd = 2", "Did you mean 'kind'"),
+    ],
+)
+def test_text_in_a_condition_gets_its_quotes(shared: lineate.Store, where: str, advice: str) -> None:
+    features = {"some": lineate.Count(where=where, over="30d")}
+    with pytest.raises(lineate.InvalidError, match=advice) as caught:
+        shared.plan(lineate.Aggregates("quoted", USER, events("texts"), features))
+    assert str(caught.value).count("single quotes") == advice.count("single quotes")
 
 
 def test_a_file_is_not_opened_as_a_store(tmp_path):

@@ -70,6 +70,15 @@ impl Error {
         Self::Engine { kind: ErrorKind::Unavailable, message }
     }
 
+    /// Adds how to write text, if the error is about one of these plain names, with which an expression compares a value.
+    pub(crate) fn with_advice_on_text(self, compared: &[String]) -> Self {
+        let Self::Engine { kind, message } = self else { return self };
+        let is_unknown =
+            |name: &&String| message.contains(&format!("No field named {}.", name.to_lowercase()));
+        let advised = compared.iter().find(is_unknown).map(|name| with_single_quotes(&message, name));
+        Self::Engine { kind, message: advised.unwrap_or(message) }
+    }
+
     /// A bug.
     pub(crate) fn internal(message: impl Into<String>) -> Self {
         Self::Engine { kind: ErrorKind::Internal, message: message.into() }
@@ -282,9 +291,13 @@ fn of_schema(cause: &SchemaError) -> String {
     if is_plain || is_column || field.relation.is_some() {
         return cause;
     }
+    with_single_quotes(&cause, &field.name)
+}
+
+fn with_single_quotes(cause: &str, text: &str) -> String {
     format!(
         "{cause}\n  Text takes single quotes: '{}'. Double quotes are for names.",
-        field.name.replace('\'', "''")
+        text.replace('\'', "''")
     )
 }
 

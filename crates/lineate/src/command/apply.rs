@@ -429,12 +429,16 @@ fn line(page: &mut Page, change: &Change) {
     }
 }
 
-/// The details that are news: only the warnings of an unchanged definition, and not the expressions that a service keeps. These
-/// read `NAME TYPE = EXPRESSION`.
+/// The details that are news: only the warnings of an unchanged definition, not the memory for windows without events, and not
+/// the expressions that a service keeps. These read `NAME TYPE = EXPRESSION`.
 fn news(change: &Change) -> Vec<&str> {
     let details = change.details.iter().map(String::as_str);
     if change.kind() == Kind::Unchanged {
         return details.filter(|detail| detail.starts_with("warning: ")).collect();
+    }
+    if details.clone().any(|detail| detail.contains(": now about 0 events,")) {
+        let of_memory = ["lookups need ", "for `over: all`, they also need "];
+        return details.filter(|detail| !of_memory.iter().any(|start| detail.starts_with(start))).collect();
     }
     if change.kind() == Kind::New || change.what != "service" {
         return details.collect();

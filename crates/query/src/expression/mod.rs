@@ -73,9 +73,12 @@ struct Simplified {
 fn planned(rules: Rules, text: &str, schema: &DFSchema) -> Result<Expr> {
     let mut parsed = ExprWithAlias { expr: statement::parse_expression(text, rules.revision)?, alias: None };
     let has_time = schema.has_column_with_unqualified_name(OnDemandFeature::AS_OF);
+    let compared = statement::compared_names(&parsed.expr);
     additions::as_of::rewrite(&mut parsed.expr, has_time)?;
     additions::rewrite(&mut parsed.expr, rules.revision)?;
-    let planned = engine(rules).create_logical_expr_from_sql_expr(parsed, schema)?;
+    let planned = engine(rules)
+        .create_logical_expr_from_sql_expr(parsed, schema)
+        .map_err(|cause| Error::from(cause).with_advice_on_text(&compared))?;
     check(&planned)?;
     check_size(&planned)?;
     lambdas::bounded(planned)

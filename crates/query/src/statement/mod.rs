@@ -5,7 +5,7 @@ mod dialect;
 mod expansion;
 mod selection;
 
-use std::cell::Cell;
+use std::{cell::Cell, ops::ControlFlow};
 
 use asof::nest_asof_joins;
 use datafusion::prelude::SessionConfig;
@@ -30,6 +30,7 @@ use crate::{
         optional_seconds::add_seconds,
         syntax::{join_digits, refuse_samples},
     },
+    walk,
 };
 
 /// The schema of the SQL standard that lists all others.
@@ -120,14 +121,41 @@ pub(crate) fn parse_expression(text: &str, revision: Revision) -> Result<ast::Ex
     };
     let ast::Statement::Query(query) = statement.as_ref() else { return Err(wrong()) };
     let select = query.body.as_select().ok_or_else(wrong)?;
-    let [ast::SelectItem::UnnamedExpr(expression)] = select.projection.as_slice() else {
-        return Err(wrong());
+    let expression = match select.projection.as_slice() {
+        [ast::SelectItem::UnnamedExpr(expression)] => expression,
+        // The second word of `country = New Zealand` is read as an alias.
+        [ast::SelectItem::ExprWithAlias { expr, .. }] if !compared_names(expr).is_empty() => {
+            return Err(Error::Invalid(format!("{}; text takes single quotes", wrong())));
+        }
+        _ => return Err(wrong()),
     };
     // Anything else, such as a table or a condition, would be in the text.
     match query.to_string() == format!("SELECT {expression}") {
         true => Ok(expression.clone()),
         false => Err(wrong()),
     }
+}
+
+/// The names to the right of `=`, `<>`, `IN` and `LIKE`. One that is no column was probably meant as text.
+pub(crate) fn compared_names(expression: &ast::Expr) -> Vec<String> {
+    use ast::{BinaryOperator, Expr};
+    let mut names = Vec::new();
+    let _ = walk::visit_expressions(expression, |part| {
+        let values: &[Expr] = match part {
+            Expr::BinaryOp { op: BinaryOperator::Eq | BinaryOperator::NotEq, right: value, .. }
+            | Expr::Like { pattern: value, .. }
+            | Expr::ILike { pattern: value, .. } => std::slice::from_ref(&**value),
+            Expr::InList { list, .. } => list,
+            _ => &[],
+        };
+        for value in values {
+            if let Expr::Identifier(name) = value {
+                names.push(name.value.clone());
+            }
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    names
 }
 
 /// Like [`parse`], for a statement that may become much larger when it is planned.
