@@ -65,7 +65,7 @@ def test_the_plan_of_the_command_leaves_out_what_stays(shared, tmp_path):
     assert any(detail.startswith("kept ") for detail in changes[-1]["details"])
 
 
-def test_null_keys_are_counted_and_swapped_columns_are_named(shared, tmp_path):
+def test_null_keys_are_counted_and_swapped_columns_are_named(shared):
     view = events("owned")
     shared.apply(view, quiet=True)
     data = pd.DataFrame({"id": pd.array([1, None, None, 4], "Int64"), "at": DAY, "kind": 1})
@@ -78,10 +78,7 @@ def test_null_keys_are_counted_and_swapped_columns_are_named(shared, tmp_path):
     for rows in (data, __file__):
         with pytest.raises(lineate.NotFoundError, match=re.escape("`store.ingest(view, data)`")):
             shared.ingest(rows, "owned")
-    load = shared.ingest(view, data, columns={"at": "CreationDate"})
-    assert load == 2
-    shown = Lineate(tmp_path, ("--addr", shared.address)).run("show", load.node).stdout
-    assert re.search(r"principal +local:\w", shown), shown
+    assert shared.ingest(view, data, columns={"at": "CreationDate"}) == 2
 
 
 def test_a_schedule_ends_at_until(shared):

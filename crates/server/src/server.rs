@@ -99,14 +99,6 @@ struct Listeners {
     resp: Option<Listener>,
 }
 
-impl Listeners {
-    /// Whether all are Unix sockets, which only the user of this process can open.
-    fn are_private(&self) -> bool {
-        let mut all = std::iter::once(&self.main).chain(&self.resp);
-        all.all(|listener| matches!(listener.address(), ListenAddress::Unix(_)))
-    }
-}
-
 /// The store behind a server.
 enum Store {
     /// It is open.
@@ -302,9 +294,6 @@ impl Server {
             Store::Open(node) => {
                 configure(&node);
                 let app = App::new(node.clone(), Admission::Network { insecure }, bounds, signer, None, sql);
-                if listeners.are_private() {
-                    app.set_private();
-                }
                 app.set_protect_records(protect_records);
                 upkeep::send_alerts(&app, &alerts);
                 upkeep::follow_sources(&app, sources);

@@ -1,5 +1,5 @@
-//! Principals without a name of their own: callers of an embedded store are `local:USER`. Before access was granted, so are those of a
-//! server that only listens on Unix sockets, and callers from the network are `anonymous`.
+//! Principals without a name of their own: callers of an embedded store are `local:USER`, and callers from the network are
+//! `anonymous` before access was granted.
 
 use lineate_types::Principal;
 

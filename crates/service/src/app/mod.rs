@@ -86,7 +86,7 @@ struct Shared {
     /// Not set if the server has no identity provider.
     providers: OnceLock<Arc<Providers>>,
     catch_up: CatchUp,
-    anyone: OnceLock<Arc<Caller>>,
+    anyone: Arc<Caller>,
     metrics: Arc<Metrics>,
     heavy: Slots,
     /// For the heavy requests that fit into memory together.
@@ -167,14 +167,15 @@ impl App {
         let metrics = Arc::new(Metrics::new());
         let reading = Slots::new(limits::DATASET_STREAMS);
         let stop = CancellationToken::new();
+        let (known_callers, anonymous) = (KnownCallers::default(), principal::anonymous());
         let shared = Arc::new(Shared {
             node,
             admission,
-            known_callers: KnownCallers::default(),
+            known_callers,
             tags: TagCache::default(),
             providers: OnceLock::new(),
             catch_up: CatchUp::default(),
-            anyone: OnceLock::new(),
+            anyone: Arc::new(Caller::before_grants(anonymous.clone())),
             metrics,
             heavy,
             working: Slots::new(MemoryLimit::get().heavy_requests()),
@@ -198,7 +199,7 @@ impl App {
             protects_records: AtomicBool::new(true),
             tls: OnceLock::new(),
         });
-        let caller = Arc::new(Caller::without_roles(principal::anonymous()));
+        let caller = Arc::new(Caller::without_roles(anonymous));
         let app = Self {
             shared,
             caller,
@@ -216,12 +217,6 @@ impl App {
     pub fn set_protect_records(&self, protect: bool) {
         self.shared.protects_records.store(protect, Ordering::Relaxed);
         self.shared.watcher.trust_callers(!protect);
-    }
-
-    /// Says that only the user of this process can connect, before the server takes requests. Records then name that user. Internal.
-    #[doc(hidden)]
-    pub fn set_private(&self) {
-        self.shared.anyone.get_or_init(|| Arc::new(Caller::before_grants(principal::local())));
     }
 
     /// Sets the identity providers, before the server takes requests. Later calls change nothing. Internal.
@@ -305,9 +300,9 @@ impl App {
         &self.shared.catch_up
     }
 
-    /// The caller without a certificate, before the first grant.
+    /// The anonymous caller, before the first grant.
     pub(crate) fn anyone(&self) -> &Arc<Caller> {
-        self.shared.anyone.get_or_init(|| Arc::new(Caller::before_grants(principal::anonymous())))
+        &self.shared.anyone
     }
 
     /// The node.
