@@ -13,7 +13,8 @@ use super::{HotTable, Table, budget::Share};
 /// The rounds of the hand that an entry can survive without a lookup, if it takes long to read again.
 pub(super) const SPARED_ROUNDS: u8 = 3;
 /// Of so many costly misses in a full cache, one gets its tree. Building that takes several times as long as answering without it.
-const MISSES_FOR_A_TREE: u64 = 8;
+/// It is a prime, so that keys which are looked up in turn also take turns here.
+const MISSES_FOR_A_TREE: u64 = 7;
 /// The most shards that one write searches for room.
 const SHARDS_AT_ONCE: usize = 4;
 /// The pause after a search that found no expired keys.
@@ -51,8 +52,9 @@ impl HotTable {
     ///
     /// A key that is often asked for soon gets one. The others are mostly answered from disk, and so do not evict each other in turn.
     pub(crate) fn admits_tree(&self, bytes: usize) -> bool {
-        self.budget.missing(bytes) == 0
-            || self.costly_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_FOR_A_TREE)
+        let has_turn =
+            || self.costly_misses.fetch_add(1, Ordering::Relaxed).is_multiple_of(MISSES_FOR_A_TREE);
+        self.budget.missing(bytes) == 0 || (bytes <= self.budget.largest_tree() && has_turn())
     }
 
     /// Makes room for new entries that take so many bytes together, or at least for some of them.

@@ -8,7 +8,7 @@ use lineate_replica::Result;
 use lineate_segment::run::{KeyRef, RowSource, RunKeys};
 use lineate_types::limits;
 
-use super::{BYTES_AT_ONCE, EVENTS_AT_ONCE, event_row, rows_from, stored_batch};
+use super::{BYTES_AT_ONCE, EVENTS_AT_ONCE, event_row, reader::Room, rows_from, stored_batch};
 use crate::{
     lookup::Online,
     table::{EventTable, KeyedEvent, Origin},
@@ -74,7 +74,7 @@ impl Online {
                 table.write().reserve_for_change(key.bytes, self.hot().hash(key.bytes), change)
             };
             let reserved: Vec<_> = some.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            if let Err(error) = self.read_reserved(table, &reserved) {
+            if let Err(error) = self.read_reserved(table, &reserved, Room::Made) {
                 // Another segment may be lost. These keys are unknown now, so their next lookup reports it.
                 tracing::debug!(history = %table.read_history, %error, "failed to read the keys of a load");
             }

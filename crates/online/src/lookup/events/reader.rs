@@ -33,6 +33,8 @@ pub(super) struct KeyRows<'k> {
 pub(super) enum Room {
     /// They are.
     Made,
+    /// They are, but a large key whose events have no summaries may have to miss several times first.
+    ForMiss,
     /// Small keys only get memory that is free.
     Spare,
 }
@@ -112,7 +114,7 @@ impl<'a> TreeReader<'a> {
             |key: KeyRef<'_>| self.table.read().takes(key.bytes, self.online.hot().hash(key.bytes), origin);
         for of_key in keys.iter().filter(|of_key| key_of(of_key).is_some_and(is_taken)) {
             let rows = count_rows(of_key);
-            if matches!(origin, Origin::Read(_)) && !self.is_admitted(of_key)? {
+            if room == Room::ForMiss && !self.is_admitted(of_key)? {
                 unfit.extend(key_of(of_key));
                 continue;
             }
@@ -202,10 +204,10 @@ impl<'a> TreeReader<'a> {
             let tree = KeyedTree { key: key.bytes, hash: hot.hash(key.bytes), tree: builder.finish() };
             match room {
                 Room::Spare => trees.push(tree),
-                Room::Made if hot.make_room_for_events(tree.tree.bytes(), self.now) => {
+                Room::Made | Room::ForMiss if hot.make_room_for_events(tree.tree.bytes(), self.now) => {
                     hot.add_trees(self.table, vec![tree], origin, self.now);
                 }
-                Room::Made => unfit.push(key),
+                Room::Made | Room::ForMiss => unfit.push(key),
             }
         }
         hot.add_trees(self.table, trees, origin, self.now);

@@ -89,7 +89,7 @@ impl Online {
         self.hot().make_room_for_entries(entry_bytes, *upcoming.start());
         let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
         let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-        self.read_reserved(table, &reserved)
+        self.read_reserved(table, &reserved, Room::ForMiss)
     }
 
     /// Gives those of some ascending keys that have a tree from before the change with a clock a new one.
@@ -107,19 +107,24 @@ impl Online {
             let reserve =
                 |key: &KeyRef<'_>| table.write().reserve_again(key.bytes, self.hot().hash(key.bytes), change);
             let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            outcome = outcome.and(self.read_reserved(table, &reserved));
+            outcome = outcome.and(self.read_reserved(table, &reserved, Room::Made));
         }
         outcome
     }
 
     /// Keeps the events of some ascending keys, and ends their reservations.
-    pub(super) fn read_reserved(&self, table: &EventTable, reserved: &[(KeyRef<'_>, u64)]) -> Result<()> {
+    pub(super) fn read_reserved(
+        &self,
+        table: &EventTable,
+        reserved: &[(KeyRef<'_>, u64)],
+        room: Room,
+    ) -> Result<()> {
         let Some((_, last)) = reserved.last() else { return Ok(()) };
         let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
         // One range of buckets at a time, so that only some of the segments are open.
         let of_ranges = keys.chunk_by(|one, next| one.bucket.range() == next.bucket.range());
         let unfit: Result<Vec<_>> =
-            of_ranges.map(|keys| self.read_keys(table, keys, Origin::Read(*last))).collect();
+            of_ranges.map(|keys| self.read_keys(table, keys, Origin::Read(*last), room)).collect();
         for (key, reservation) in reserved {
             let has_all = unfit.as_ref().is_ok_and(|unfit| !unfit.iter().flatten().any(|unfit| unfit == key));
             table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
@@ -164,6 +169,7 @@ impl Online {
         table: &EventTable,
         keys: &[KeyRef<'k>],
         origin: Origin,
+        room: Room,
     ) -> Result<Vec<KeyRef<'k>>> {
         // The bounds of the folding only grow, so sources that are chosen before it have all that it needs.
         let oldest = table.read().oldest_needed();
@@ -190,7 +196,7 @@ impl Online {
         }
         drop(pin);
         let reader = TreeReader::new(self, table, &runs, self.folding_to_read(table));
-        reader.read_trees(&by_key(&mut rows).collect::<Vec<_>>(), origin, Room::Made)
+        reader.read_trees(&by_key(&mut rows).collect::<Vec<_>>(), origin, room)
     }
 }
 
