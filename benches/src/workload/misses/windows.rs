@@ -239,6 +239,9 @@ async fn add_moving_bounds(bench: &Bench, dense: (Server, Lookups), section: &mu
     let outcome = open.run(&lookups).await;
     none_failed(outcome.failed, outcome.error)?;
     let parts = (events_before - in_longest_window()) as f64 / PART_EVENTS;
+    if parts < 1.0 && is_measured(bench) {
+        return Err(Error::Wrong("the bounds have left the dense events before they were measured".into()));
+    }
     let misses = cache_metric(&server, "misses_total")? - misses_before;
     let columns = ["lookups", "parts that each bound crossed", "misses", "p50 ms", "p99 ms", "slowest ms"];
     let mut table = Table::new("Lookups while the bounds of windows move from part to part", &columns);
