@@ -102,7 +102,7 @@ def test_a_key_that_exceeds_the_cache_as_rows_is_answered_from_memory_after_a_re
 
 
 def test_large_keys_without_summaries_do_not_evict_each_other_at_every_miss(tmp_path):
-    shops, events, now_us = 8, 5_000, time.time_ns() // 1000
+    shops, events, now_us = 8, 20_000, time.time_ns() // 1000
     rows = [(shop, number) for shop in range(shops) for number in range(events)]
     sales = {
         "shop": [shop for shop, _ in rows],
@@ -110,7 +110,7 @@ def test_large_keys_without_summaries_do_not_evict_each_other_at_every_miss(tmp_
         "id": [number for _, number in rows],
         "cents": [number % (shop + 1) for shop, number in rows],
     }
-    with serving(tmp_path, LINEATE_CACHE_BYTES="1MiB") as server, lineate.connect(server.address) as store:
+    with serving(tmp_path, LINEATE_CACHE_BYTES="4MiB") as server, lineate.connect(server.address) as store:
         store.apply(DEFINITIONS % "{name: sizes, distinct: cents, over: [7d]}", quiet=True)
         store.ingest("sales", pa.table(sales))
 
@@ -130,10 +130,10 @@ def test_large_keys_without_summaries_do_not_evict_each_other_at_every_miss(tmp_
 @pytest.mark.parametrize(
     ("more", "says"),
     [
-        ("", ["needs only about 2 bytes for each that is older than a day"]),
+        ("", ["needs only about 2 bytes for each that is older than 1d: 0.1 MiB in all", "all served views share"]),
         (
             ", {name: sizes, distinct: cents, over: [7d]}",
-            ["needs only about 2 bytes", "`sizes_7d` has no summary, so even a key with more than 4096 such events"],
+            ["for each that is older than 7d: 1.", "`sizes_7d` has no summary, so even a key with more than 4096 such events"],
         ),
     ],
 )

@@ -15,12 +15,14 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
     let Some(window) = aggregates.features.iter().map(Aggregate::horizon).max() else { return Vec::new() };
     let Some(memory) = WindowMemory::of(aggregates) else { return Vec::new() };
     let WindowMemory { per_event, per_key, large_key, per_folded_event, .. } = memory;
-    let events =
-        events_since(replica, aggregates.events_history, replica.commands.now().saturating_sub(window));
+    let now = replica.commands.now();
+    let events_within =
+        |time: DurationUs| events_since(replica, aggregates.events_history, now.saturating_sub(time));
+    let events = events_within(window);
     let bytes = events.saturating_mul(per_event as u64);
     let mut lines = vec![format!(
         "lookups need {per_event} bytes of memory for each event of the last {window}: now about {events} events, {:.1} MiB of \
-         the {:.1} MiB in `cache_bytes`",
+         the {:.1} MiB in `cache_bytes`, which all served views share",
         bytes as f64 / MIB,
         cache_bytes as f64 / MIB
     )];
@@ -36,12 +38,17 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
         .iter()
         .filter_map(|position| view.features.get(*position).zip(aggregates.features.get(*position)));
     let keeper = keeper.max_by_key(|(_, aggregate)| aggregate.horizon());
-    let folds_events = window > keeper.map_or(DAY, |(_, aggregate)| aggregate.horizon().max(DAY));
+    let kept = keeper.map_or(DAY, |(_, aggregate)| aggregate.horizon().max(DAY));
+    let mut least_bytes = bytes;
     if events > large_key as u64 {
         let large = format!("a key with more than {large_key} such events");
-        if folds_events {
+        if window > kept {
+            let folded = events.saturating_sub(events_within(kept));
+            least_bytes -= folded * per_event.saturating_sub(per_folded_event) as u64;
             lines.push(format!(
-                "{large} needs only about {per_folded_event} bytes for each that is older than a day"
+                "{large} needs only about {per_folded_event} bytes for each that is older than {kept}: {:.1} MiB in all, if \
+                 every key is so large",
+                least_bytes as f64 / MIB
             ));
         }
         lines.extend(keeper.filter(|(_, aggregate)| aggregate.horizon() > DAY).map(
@@ -56,9 +63,7 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
     }
 
     if bytes > cache_bytes {
-        let may_fit = folds_events && events.saturating_mul(per_folded_event as u64) <= cache_bytes;
-        let unless =
-            if may_fit && events > large_key as u64 { " unless most belong to such keys" } else { "" };
+        let unless = if least_bytes <= cache_bytes { " unless most belong to such keys" } else { "" };
         lines.push(format!(
             "warning: these events do not fit{unless}, so lookups of the keys that are left out read their windows from disk; raise \
              `cache_bytes`, or shorten the longest window"
