@@ -6,6 +6,7 @@ import os
 import random
 import signal
 import time
+import uuid
 
 import lineate
 import pyarrow as pa
@@ -145,3 +146,38 @@ def test_the_plan_says_what_large_keys_need(tmp_path, more, says):
         plan = " ".join(server.client.run("apply", definitions, "--plan").stdout.split())
     assert [words for words in says if words not in plan] == [], plan
     assert ("has no summary" in plan) == bool(more)
+
+
+def test_all_entities_of_windows_are_those_with_an_event_that_counts(tmp_path):
+    day, first_day = datetime.timedelta(days=1), datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+    kinds = ("bool", "int64", "uint64", "string", "bytes", "date", "timestamp", "uuid")
+    keys = ", ".join(f"{{name: k_{kind}, type: {kind}}}" for kind in kinds)
+
+    def key(number):
+        moment = first_day - number * day
+        values = (number % 2 == 0, -number, 2**64 - 1 - number, f"é\0{number}", bytes([0, number]), moment.date())
+        values += (moment, uuid.UUID(int=number))
+        return {f"k_{kind}": value for kind, value in zip(kinds, values, strict=True)}
+
+    def events(numbers, days):
+        return [key(number) | {"ts": first_day + days * day, "id": 1} for number in numbers]
+
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+        store.apply(
+            f"""project: default
+entities: [{{name: thing, keys: [{keys}]}}]
+views:
+- {{name: uses, entity: thing, event_time: ts, identity: [id], features: [{{name: id, type: int64}}]}}
+- {{name: stats, entity: thing, events: uses, aggregates: [{{name: n, count: '*', over: [all]}}]}}
+services: [{{name: s, features: ["stats.*"]}}]
+""",
+            quiet=True,
+        )
+        store.ingest("uses", events([1, 2], 0))
+        store.ingest("uses", events([2, 3], 1) + events([4], 5))
+        store.withdraw(store.ingest("uses", events([5], 0)), reason="a mistake", yes=True)
+        store.push("uses", events([1, 6], 2))
+
+        for days, counts in ((0.5, {1: 1, 2: 1}), (3, {1: 2, 2: 2, 3: 1, 6: 1}), (6, {1: 2, 2: 2, 3: 1, 4: 1, 6: 1})):
+            found = store.get_batch("s", at=first_day + days * day).to_arrow().sort_by([("k_int64", "descending")])
+            assert found.to_pylist() == [key(number) | {"stats__n_all": count} for number, count in counts.items()]

@@ -45,7 +45,7 @@ def test_the_plan_of_the_command_leaves_out_what_stays(shared, tmp_path):
             project: main
             entities: [{{name: user, keys: [{{name: id, type: int64}}]}}]
             views:
-              - {{name: base, entity: user, identity: row, features: [{{name: x, type: int64}}]}}
+              - {{name: base, entity: user, event_time: at, identity: row, features: [{{name: x, type: int64}}]}}
               - {{name: counted, entity: user, events: base, aggregates: [{{name: n, count: "*", over: [7d]}}]}}
             services:
               - name: sums

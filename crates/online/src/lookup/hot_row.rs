@@ -1,18 +1,21 @@
 //! The latest row of one key with the columns of its view, for queries. It is only taken from the hot table: nothing is read, and no
 //! other node is asked.
 
-use std::sync::{Arc, atomic::Ordering};
-
-use arrow::array::{
-    ArrayRef, BinaryArray, BooleanArray, Date32Array, FixedSizeBinaryArray, Int64Array, RecordBatch,
-    StringArray, TimestampMicrosecondArray, UInt64Array,
+use std::{
+    iter::once,
+    sync::{Arc, atomic::Ordering},
 };
-use lineate_replica::{Error, Result, read::history_schema};
+
+use arrow::array::{ArrayRef, RecordBatch, TimestampMicrosecondArray};
+use lineate_replica::{
+    Error, Result,
+    read::{history_schema, key_columns},
+};
 use lineate_segment::{
     matcher::{Outcome, Visibility},
     schema::ViewSchema,
 };
-use lineate_types::{EntityKey, KeyValue, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
 
 use super::Online;
 use crate::{
@@ -69,8 +72,7 @@ fn unpack(
     columns: &[usize],
 ) -> Result<Vec<ArrayRef>> {
     let schema = ViewSchema::of(view);
-    let mut before_features = Vec::new();
-    key.visit(|value| before_features.push(key_column(value))).map_err(lineate_segment::Error::from)?;
+    let mut before_features = key_columns(view, once(key.as_bytes()))?;
     before_features.push(time_column(Some(row.event_time())));
     before_features.extend(schema.created_time().map(|_| time_column(row.created_time())));
     let column = |position: &usize| -> Result<ArrayRef> {
@@ -82,19 +84,6 @@ fn unpack(
         value_column(row, layout.cell(field.name()).ok_or_else(missing)?, field)
     };
     columns.iter().map(column).collect()
-}
-
-fn key_column(value: KeyValue<'_>) -> ArrayRef {
-    match value {
-        KeyValue::Bool(value) => Arc::new(BooleanArray::from(vec![value])),
-        KeyValue::Int64(value) => Arc::new(Int64Array::from(vec![value])),
-        KeyValue::UInt64(value) => Arc::new(UInt64Array::from(vec![value])),
-        KeyValue::String(value) => Arc::new(StringArray::from(vec![value])),
-        KeyValue::Bytes(value) => Arc::new(BinaryArray::from_vec(vec![value])),
-        KeyValue::Date(days) => Arc::new(Date32Array::from(vec![days])),
-        KeyValue::Timestamp(time) => time_column(Some(time)),
-        KeyValue::Uuid(bytes) => Arc::new(FixedSizeBinaryArray::new(16, bytes.to_vec().into(), None)),
-    }
 }
 
 fn time_column(time: Option<TimestampUs>) -> ArrayRef {

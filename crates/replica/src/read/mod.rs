@@ -35,6 +35,6 @@ pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows, count_rows_without};
 pub use service_plan::{KeyFromFeature, ServicePlan, ViewPlan};
 pub use snapshot::{HistoryRuns, Snapshot};
-#[doc(hidden)]
-pub use view_rows::date_late_changes;
 pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};
+#[doc(hidden)]
+pub use view_rows::{date_late_changes, key_columns};

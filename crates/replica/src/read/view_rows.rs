@@ -5,6 +5,7 @@
 
 mod current;
 mod dated;
+mod keys;
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -24,7 +25,7 @@ use lineate_segment::{
 use lineate_state::rows::History;
 use lineate_types::{Bucket, EntityKey, MatchMode, TimestampUs, ViewDefinition, Withdrawals, limits};
 
-pub use self::dated::date_late_changes;
+pub use self::{dated::date_late_changes, keys::key_columns};
 use super::{HistoryRuns, RowRange, history::ShownColumns, late_change_rule::late_changes};
 use crate::{Error, Result, replica::Replica};
 
@@ -77,7 +78,8 @@ pub struct ViewRows {
     after: TimestampUs,
     /// Versions that were not visible at this time are not wanted.
     visible_at: Option<TimestampUs>,
-    share: Share,
+    /// Whether only the version that counts is wanted of each event.
+    has_events_once: bool,
     visibility: Visibility,
     runs: HistoryRuns,
     /// The first runs are these segments.
@@ -86,16 +88,6 @@ pub struct ViewRows {
     in_memory: Vec<Arc<SortedRun>>,
     /// The rows of all runs, wanted or not.
     rows: u64,
-}
-
-/// Which of the rows of [`WantedVersions::All`] are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Share {
-    Everything,
-    /// Only the version that counts of each event.
-    EventsOnce,
-    /// Only one row of each key, which is no tombstone.
-    KeysOnce,
 }
 
 /// What is known about some columns of [`ViewRows`] without reading segments. It covers all rows of their runs, wanted or not.
@@ -191,7 +183,7 @@ impl ViewRows {
             event_times,
             after,
             visible_at: None,
-            share: Share::Everything,
+            has_events_once: false,
             visibility,
             runs: Vec::new(),
             segments: Vec::new(),
@@ -254,14 +246,7 @@ impl ViewRows {
     #[doc(hidden)]
     #[must_use]
     pub fn events_at(self, at: TimestampUs) -> Self {
-        Self { visible_at: Some(at), share: Share::EventsOnce, ..self }
-    }
-
-    /// Of [`WantedVersions::All`], keeps only one row of each key, which is no tombstone.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn keys_once(self) -> Self {
-        Self { share: Share::KeysOnce, ..self }
+        Self { visible_at: Some(at), has_events_once: true, ..self }
     }
 
     /// Leaves out these rows, instead of those that were withdrawn up to the commit time of the last wanted ones.
@@ -469,7 +454,7 @@ impl ViewRows {
         let is_committed = |times: TimeRange| self.after < times.min && times.max <= self.visibility.snapshot;
         self.rows >= UNMERGED_ROWS
             && self.versions == WantedVersions::All
-            && self.share == Share::Everything
+            && !self.has_events_once
             && self.keys.is_none()
             && self.event_times.min <= segment.event_times.min
             && segment.event_times.max <= self.event_times.max
@@ -535,26 +520,12 @@ impl ViewRows {
     }
 
     fn scan(&self, scan: &Scan<'_>, take: &mut impl FnMut(&RecordBatch) -> Reading) -> Reading {
-        let Self { event_times, after, .. } = self;
-        let seen_at = match self.versions {
-            WantedVersions::All => self.visible_at,
-            WantedVersions::LatestAt(at) => Some(at),
-        };
-        let may_hide_changes = seen_at.is_some_and(|at| self.visibility.may_hide_changes_at(at));
-        let dated = may_hide_changes.then(|| scan.find_late_changes(&self.visibility)).transpose()?;
+        let dated = self.may_hide_changes().then(|| scan.find_late_changes(&self.visibility)).transpose()?;
         let visibility = dated.as_ref().unwrap_or(&self.visibility);
-        let is_in_time =
-            |rank: &Rank| event_times.min <= rank.event_time && rank.event_time <= event_times.max;
         match self.versions {
             WantedVersions::All => {
-                let is_committed =
-                    |rank: &Rank| *after < rank.commit_time && visibility.includes(rank.commit_time);
-                let is_visible = |rank: &Rank| self.visible_at.is_none_or(|at| visibility.admits(rank, at));
-                let is_wanted = |rank: &Rank| is_committed(rank) && is_in_time(rank) && is_visible(rank);
-                if self.share == Share::KeysOnce {
-                    return scan.one_of_each_key(is_wanted, take);
-                }
-                if self.share == Share::EventsOnce {
+                let is_wanted = |rank: &Rank| self.wants_version(rank, visibility);
+                if self.has_events_once {
                     // All versions of an event have the same event time, so a range of times has all of them or none.
                     // Without an identity, the key and the event time identify a row.
                     let ids =
@@ -565,9 +536,30 @@ impl ViewRows {
                 scan.versions(|_, rank| is_wanted(rank), take)
             }
             WantedVersions::LatestAt(at) => {
-                scan.latest_in(RowOrder::of(&self.view), at, visibility, is_in_time, take)
+                scan.latest_in(RowOrder::of(&self.view), at, visibility, |rank| self.is_in_time(rank), take)
             }
         }
+    }
+
+    /// Whether the late changes of the scanned keys must be found first.
+    fn may_hide_changes(&self) -> bool {
+        let seen_at = match self.versions {
+            WantedVersions::All => self.visible_at,
+            WantedVersions::LatestAt(at) => Some(at),
+        };
+        seen_at.is_some_and(|at| self.visibility.may_hide_changes_at(at))
+    }
+
+    fn is_in_time(&self, rank: &Rank) -> bool {
+        self.event_times.min <= rank.event_time && rank.event_time <= self.event_times.max
+    }
+
+    /// Whether a row is one of [`WantedVersions::All`].
+    fn wants_version(&self, rank: &Rank, visibility: &Visibility) -> bool {
+        self.after < rank.commit_time
+            && visibility.includes(rank.commit_time)
+            && self.is_in_time(rank)
+            && self.visible_at.is_none_or(|at| visibility.admits(rank, at))
     }
 
     /// Splits a range so that the keys and times of each step take little memory. If few rows are enough, the first steps are small.

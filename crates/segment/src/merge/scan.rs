@@ -1,9 +1,9 @@
 //! Reads rows of one history: all versions, or for each key the one that answers a lookup.
 
-use std::{iter, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use lineate_types::{TimestampUs, limits};
+use lineate_types::TimestampUs;
 
 use super::{MergeBatch, RowsOfKey, RowsOfRun, least_key, merge_rows, rows_of, widest_row};
 use crate::{
@@ -51,14 +51,6 @@ impl ScannedKeys<'_> {
         }
     }
 
-    /// A range of buckets that has all of them.
-    fn buckets(&self) -> Range<u16> {
-        match self {
-            Self::Buckets(buckets) => buckets.clone(),
-            Self::Listed(_) => 0..limits::BUCKETS,
-        }
-    }
-
     /// Runs may return more keys than they are asked for.
     pub(super) fn contains(&self, key: KeyRef<'_>) -> bool {
         match self {
@@ -86,51 +78,6 @@ impl Scan<'_> {
         })
     }
 
-    /// Reads for each key one of its wanted rows that is no tombstone, if it has one. Internal.
-    ///
-    /// # Errors
-    /// A run cannot be read, or `take` fails.
-    #[doc(hidden)]
-    pub fn one_of_each_key<E: From<Error>>(
-        &self,
-        is_wanted: impl Fn(&Rank) -> bool,
-        take: impl FnMut(&RecordBatch) -> Result<(), E>,
-    ) -> Result<(), E> {
-        // The key indexes tell where the rows of each key are. The sort merges their ascending keys.
-        let held = self.runs.iter().map(|run| run.keys_with_rows(self.keys.buckets()));
-        let held = held.collect::<Result<Vec<_>>>()?;
-        let mut parts = Vec::new();
-        for (run, (keys, rows)) in held.iter().enumerate() {
-            let scanned = keys.iter().zip(rows).filter(|(key, _)| self.keys.contains(*key));
-            parts.extend(scanned.map(|(key, rows)| (key, run, rows)));
-        }
-        parts.sort_by_key(|(key, ..)| *key);
-        let keys: Vec<&[_]> = parts.chunk_by(|one, next| one.0 == next.0).collect();
-
-        // The first row of a key is nearly always wanted. Only the other keys have all their rows searched.
-        let mut chosen = vec![None; keys.len()];
-        for (most_runs, most_rows) in [(1, 1), (usize::MAX, u32::MAX)] {
-            let mut searched = vec![Vec::new(); self.runs.len()];
-            let undecided = keys.iter().zip(&chosen).enumerate().filter(|(_, (_, row))| row.is_none());
-            for (key, (parts, _)) in undecided {
-                for (_, run, rows) in parts.iter().take(most_runs) {
-                    let rows = rows.start..rows.end.min(rows.start.saturating_add(most_rows));
-                    searched
-                        .get_mut(*run)
-                        .expect("invariant: there is a list for each run")
-                        .push((key, rows));
-                }
-            }
-            for (number, (run, searched)) in self.runs.iter().zip(searched).enumerate() {
-                for (key, row) in wanted_rows(*run, &searched, &is_wanted)? {
-                    let of_key = chosen.get_mut(key).expect("invariant: there is a place for each key");
-                    of_key.get_or_insert((number, row));
-                }
-            }
-        }
-        self.read_rows(chosen.into_iter().flatten(), take)
-    }
-
     /// Reads for each key the row that answers a lookup at a time, if there is one and it is wanted.
     ///
     /// # Errors
@@ -156,30 +103,23 @@ impl Scan<'_> {
         at: TimestampUs,
         visibility: &Visibility,
         is_wanted: impl Fn(&Rank) -> bool,
-        take: impl FnMut(&RecordBatch) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let keys = self.read_keys()?;
-        let mut heads = vec![0; keys.len()];
-        let next_key = || least_key(&keys, &heads).map(|key| (key, RowsOfKey::take(&keys, &mut heads, key)));
-        let scanned = iter::from_fn(next_key).filter(|(key, _)| self.keys.contains(*key));
-        let chosen = scanned.filter_map(|(_, rows)| {
-            let latest = rows.latest(order, &keys, at, visibility)?;
-            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
-            (outcome == Outcome::Live && is_wanted(&latest.rank)).then_some((latest.run, latest.row))
-        });
-        self.read_rows(chosen, take)
-    }
-
-    /// Reads rows in the order of their keys. Each is given by the number of its run, and its number in there.
-    fn read_rows<E: From<Error>>(
-        &self,
-        rows: impl Iterator<Item = (usize, u32)>,
         mut take: impl FnMut(&RecordBatch) -> Result<(), E>,
     ) -> Result<(), E> {
+        let keys = self.read_keys()?;
         let mut batch = MergeBatch::new(self.runs, self.schema);
         let mut most_rows = rows_of(widest_row(self.runs, self.schema)).min(self.first_rows);
-        for (run, row) in rows {
-            batch.push(run, row);
+        let mut heads = vec![0; keys.len()];
+        while let Some(key) = least_key(&keys, &heads) {
+            let rows = RowsOfKey::take(&keys, &mut heads, key);
+            if !self.keys.contains(key) {
+                continue;
+            }
+            let Some(latest) = rows.latest(order, &keys, at, visibility) else { continue };
+            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
+            if outcome != Outcome::Live || !is_wanted(&latest.rank) {
+                continue;
+            }
+            batch.push(latest.run, latest.row);
             if batch.len() >= most_rows {
                 most_rows = batch.hand_over(&mut |_, batch| take(batch))?;
             }
@@ -202,28 +142,6 @@ impl Scan<'_> {
     pub(super) fn read_keys(&self) -> Result<Vec<Arc<RunKeys>>> {
         self.runs.iter().map(|run| self.keys.read(*run)).collect()
     }
-}
-
-/// Searches ascending ranges of rows, each with the number of its key. Returns the first wanted row of each that is no tombstone.
-fn wanted_rows(
-    run: &dyn RowSource,
-    searched: &[(usize, Range<u32>)],
-    is_wanted: impl Fn(&Rank) -> bool,
-) -> Result<Vec<(usize, u32)>> {
-    if searched.is_empty() {
-        return Ok(Vec::new());
-    }
-    let ranges: Vec<Range<u32>> = searched.iter().map(|(_, rows)| rows.clone()).collect();
-    let times = run.row_times(&ranges, WantedTimes::All)?;
-    let mut first_entry = 0;
-    let found = searched.iter().filter_map(|(key, rows)| {
-        let mut entries = rows.clone().zip(first_entry..);
-        first_entry += rows.len();
-        let (row, _) =
-            entries.find(|(_, entry)| !times.is_deleted(*entry) && is_wanted(&times.rank(*entry)))?;
-        Some((*key, row))
-    });
-    Ok(found.collect())
 }
 
 impl RowsOfKey {

@@ -27,8 +27,16 @@ pub struct AllEntities {
     schema: SchemaRef,
     /// One of the views, which encodes the keys of all of them.
     encoder: ViewPlan,
-    /// One row of each key of each view, and the positions of the keys of the service among its columns.
-    views: Vec<(ViewRows, Vec<usize>)>,
+    views: Vec<ListingView>,
+}
+
+/// A view that has all keys of the service.
+struct ListingView {
+    rows: ViewRows,
+    /// The positions of the keys of the service among its columns.
+    columns: Vec<usize>,
+    /// Whether the rows are all its events. Otherwise they are the latest row of each key.
+    has_events: bool,
 }
 
 impl AllEntities {
@@ -56,15 +64,17 @@ impl AllEntities {
         };
         let mut views = Vec::new();
         for (view, columns) in &listing {
-            let versions = match view.view.aggregates() {
-                Some(_) => WantedVersions::All,
-                None => WantedVersions::LatestAt(time.at),
-            };
+            let has_events = view.view.aggregates().is_some();
+            let versions = if has_events { WantedVersions::All } else { WantedVersions::LatestAt(time.at) };
             let read = with_rows(node, &view.view)?;
             let wanted = WantedRows { versions, ..WantedRows::EVERYTHING };
             let rows =
                 node.reads().open_rows(Arc::new(read), time.read_point, wanted, Arc::default()).await?;
-            views.push((rows.seen_at(time.at, time.mode).keys_once(), columns.clone()));
+            views.push(ListingView {
+                rows: rows.seen_at(time.at, time.mode),
+                columns: columns.clone(),
+                has_events,
+            });
         }
         let fields =
             keys.iter().map(|(name, key_type)| arrow_field(name.as_str(), &key_type.data_type(), true));
@@ -81,15 +91,19 @@ impl AllEntities {
     pub(super) fn read(&self, take: &mut dyn FnMut(RecordBatch) -> Result<()>) -> Result<()> {
         for buckets in self.ranges() {
             let mut seen = SeenKeys::default();
-            for (rows, columns) in &self.views {
+            for ListingView { rows, columns, has_events } in &self.views {
                 // Reading can only fail with the errors of a node.
                 let mut failure = None;
-                let read = rows.read(buckets.clone(), columns, None, &mut |keys| {
+                let mut take_unseen = |keys: RecordBatch| {
                     self.unseen(&keys, &mut seen).and_then(&mut *take).map_err(|error| {
                         failure = Some(error);
                         NodeError::Cancelled
                     })
-                });
+                };
+                let read = match has_events {
+                    true => rows.read_keys(buckets.clone(), columns, &mut take_unseen),
+                    false => rows.read(buckets.clone(), columns, None, &mut take_unseen),
+                };
                 read.map_err(|error| failure.unwrap_or(error.into()))?;
             }
         }
@@ -98,7 +112,7 @@ impl AllEntities {
 
     /// Ranges of buckets that share no entity. If views have the keys in different orders, an entity has another bucket in each.
     fn ranges(&self) -> Vec<Range<u16>> {
-        let orders: BTreeSet<_> = self.views.iter().map(|(_, columns)| columns).collect();
+        let orders: BTreeSet<_> = self.views.iter().map(|view| &view.columns).collect();
         match orders.len() {
             1 => BucketRange::all().map(BucketRange::buckets).collect(),
             _ => iter::once(0..limits::BUCKETS).collect(),

@@ -3,10 +3,7 @@
 mod current_rows;
 mod oracle;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
-};
+use std::sync::{Arc, Mutex};
 
 use arrow::{
     array::RecordBatch,
@@ -397,30 +394,6 @@ proptest! {
                 prop_assert_eq!(rows_of(&some, key), rows_of(&whole, key));
             }
         }
-    }
-
-    /// The first row of a key is often a tombstone or not wanted.
-    #[test]
-    fn a_scan_finds_one_wanted_row_of_each_key_that_has_any(case in case(), since in time(), middle in 0..=1_024_u16) {
-        let (blobs, schema) = (MemBlobs::new(), crate::fixture::id_schema());
-        let segments = case.segments(&blobs);
-        let runs: Vec<&dyn RowSource> = segments.iter().map(|run| run as &dyn RowSource).collect();
-        let rows = case.commits.iter().flat_map(|commit| &commit.rows);
-        let wanted = rows.filter(|row| !row.deleted && row.event_time >= since);
-        let key_of_id: BTreeMap<i64, EntityKey> = wanted.map(|row| (row.id, key(&row.origin, row.flight))).collect();
-        let mut found = Vec::new();
-        for buckets in [0..middle, middle..1_024] {
-            let scan = Scan { runs: &runs, keys: ScannedKeys::Buckets(buckets), schema: &schema, first_rows: 1 };
-            let take = |batch: &RecordBatch| {
-                let ids = arrow::array::AsArray::as_primitive::<arrow::datatypes::Int64Type>(batch.column(0));
-                found.extend(ids.values().iter().map(|id| key_of_id.get(id)));
-                Ok::<_, lineate_segment::Error>(())
-            };
-            scan.one_of_each_key(|rank| rank.event_time.0 >= since, take).expect("readable");
-        }
-        found.sort_unstable();
-        let expected: BTreeSet<Option<&EntityKey>> = key_of_id.values().map(Some).collect();
-        prop_assert_eq!(found, Vec::from_iter(expected));
     }
 
     #[test]
