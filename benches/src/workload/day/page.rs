@@ -53,16 +53,18 @@ pub(super) fn section(
         let what = format!("{}: p99 of lookups, times the quiet one", period.name);
         Goal::at_most(MOST_TIMES_QUIET, "x", what, Spread::of([p99_ms / quiet_ms]))
     });
+    let refused = Spread::of([times.refused.len() as f64]);
     Section {
         title: title.into(),
-        goals: goals.collect(),
+        goals: goals.chain([Goal::at_most(0.0, "", "lookups that were refused for an overload", refused)]).collect(),
         paragraphs: vec![
             format!(
                 "{servers} {} accounts with 11 features, and windows of {} purchases by account, by merchant and by 20 countries, with a \
                  cache of {} MB. A client sends {} lookups a second. Each has the keys of {LOOKED_UP} random purchases, so keys are chosen as \
                  often as they have events; but its first account was just pushed, or is the erased one. Another client pushes \
                  {PUSHED_ROWS} rows of accounts {} times a second. Latency counts from the time when a request was due. Every stored value \
-                 and every count is compared with an oracle, and the workload fails if one is wrong or a request fails. This is one run.",
+                 and every count is compared with an oracle, and the workload fails if one is wrong or a request fails. Lookups that \
+                 an overloaded server refuses are counted, and have no latency. This is one run.",
                 whole(keys),
                 whole(keys * EVENTS_PER_KEY),
                 figure((keys * CACHE_BYTES_PER_KEY) as f64 / 1e6),
@@ -80,7 +82,7 @@ pub(super) fn section(
         ],
         tables: vec![table(&periods, times, quiet_ms)],
         notes: vec![format!(
-            "All {} lookups were answered rightly. In the end, a node had at most {} keys in memory.",
+            "All {} answers were right. In the end, a node had at most {} keys in memory.",
             whole(times.lookups.len() as u64),
             whole(in_memory)
         )],
@@ -126,8 +128,17 @@ fn quiet_p99_ms(lookups: &[Timed], starts: impl Iterator<Item = Duration>, lengt
 }
 
 fn table(periods: &[Period], times: &Times, quiet_ms: f64) -> Table {
-    let columns =
-        ["step", "took s", "lookups", "p50 ms", "p99 ms", "times quiet", "slowest ms", "slowest push ms"];
+    let columns = [
+        "step",
+        "took s",
+        "lookups",
+        "refused",
+        "p50 ms",
+        "p99 ms",
+        "times quiet",
+        "slowest ms",
+        "slowest push ms",
+    ];
     let mut table = Table::new("From the beginning of each step to that of the next", &columns);
     for Period { name, span, took, .. } in periods {
         let (lookups, pushes) = (within(&times.lookups, span.clone()), within(&times.pushes, span.clone()));
@@ -135,6 +146,7 @@ fn table(periods: &[Period], times: &Times, quiet_ms: f64) -> Table {
             name.clone(),
             took.map_or_else(|| "-".to_owned(), |took| figure(took.as_secs_f64())),
             whole(lookups.count()),
+            whole(within(&times.refused, span.clone()).count()),
             figure(lookups.quantile_ms(0.5)),
             figure(lookups.quantile_ms(0.99)),
             ratio(lookups.quantile_ms(0.99), quiet_ms),

@@ -30,11 +30,13 @@ const LONGEST: Duration = Duration::from_secs(3_600);
 /// When a request was due since the traffic began, and how long it took.
 pub(super) type Timed = (Duration, Duration);
 
-/// All requests that were answered.
+/// All requests that were answered or refused.
 #[derive(Default)]
 pub(super) struct Times {
     pub(super) lookups: Vec<Timed>,
     pub(super) pushes: Vec<Timed>,
+    /// The lookups that an overloaded server has refused.
+    pub(super) refused: Vec<Timed>,
 }
 
 /// Running traffic. It ends when this is dropped.
@@ -105,7 +107,7 @@ impl Traffic {
         self.day.began.elapsed()
     }
 
-    /// Waits for the last answers. Fails if any request failed, or if any answer was wrong.
+    /// Waits for the last answers. Fails if any request failed for another reason than an overload, or if any answer was wrong.
     pub(super) async fn finish(mut self) -> Result<Times> {
         self.day.progress().is_over = true;
         let Outcome { answered, failed, error, .. } =
@@ -147,8 +149,13 @@ impl Target for Day {
         let mut values: [Vec<u64>; 3] = [0, 1, 2].map(drawn);
         values[0][0] = self.accounts.first_key(number, first_push);
         let columns = KEYS.iter().zip(&values).map(|(key, values)| key.column(values)).collect();
-        let answer = self.client.get_features(accounts::NAME, EntityColumns { columns }, None).await?;
+        let answer = self.client.get_features(accounts::NAME, EntityColumns { columns }, None).await;
         let timed = self.timed(Duration::from_secs_f64(number as f64 / self.per_second));
+        if answer.as_ref().is_err_and(|error| error.detail().retry_after_us.is_some()) {
+            self.progress().times.refused.push(timed);
+            return Ok(());
+        }
+        let answer = answer?;
         let (steps, pushes) = {
             let mut progress = self.progress();
             progress.times.lookups.push(timed);
