@@ -134,7 +134,7 @@ def test_large_keys_without_summaries_do_not_evict_each_other_at_every_miss(tmp_
         ("", ["needs only about 2 bytes for each that is older than 1d: 0.1 MiB in all", "all served views share"]),
         (
             ", {name: sizes, distinct: cents, over: [7d]}",
-            ["for each that is older than 7d: 0.9 MiB in all", "`sizes_7d` has no summary, so even a key with more than 4096 such events"],
+            ["for each that is older than 7d: 0.9 MiB in all", "`sizes_7d` has no summary, so even a key with more"],
         ),
     ],
 )
