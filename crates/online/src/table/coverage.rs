@@ -237,13 +237,6 @@ impl Coverage {
         since < self.admits_after && self.waiting.iter().any(is_erasure)
     }
 
-    /// The same for an erasure or a withdrawal.
-    pub(super) fn may_have_removed(&self, since: u64) -> bool {
-        let is_withdrawal = |change: &Arc<Change>| matches!(change.kind, ChangeKind::Withdrawn(_));
-        self.may_have_erased(since)
-            || (since < self.withdrawn_clock && self.waiting.iter().any(is_withdrawal))
-    }
-
     /// A number that grows with everything but writes that can change a winner, in any range.
     pub(super) fn changes(&self) -> u64 {
         self.changes

@@ -4,12 +4,7 @@
 //! is in these runs or is offered by the apply thread. For keys that get no tree, and for the past, the aggregates are computed as for
 //! training sets.
 
-use std::{
-    ops::RangeInclusive,
-    sync::Arc,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{ops::RangeInclusive, sync::Arc};
 
 use lineate_replica::{Error, Result, read::HistoryRuns};
 use lineate_segment::{
@@ -32,10 +27,6 @@ use crate::{
 const SORTED_LOCKED: usize = 4_096;
 /// The keys that get their trees at a time. Later ones may evict them.
 const KEPT_AT_ONCE: usize = 128;
-/// How long a lookup waits for large keys that another thread is reading anew. Its own sweep would take as long, and slow that thread.
-const READ_WAIT: Duration = Duration::from_secs(5);
-/// The pause before it looks again.
-const READ_PAUSE: Duration = Duration::from_millis(2);
 
 impl Online {
     /// Computes the aggregates of each key. The result has the same order.
@@ -57,15 +48,10 @@ impl Online {
         distinct.dedup();
         let mut found: RowCopies = vec![None; distinct.len()];
         if moment.is_now {
-            let began = Instant::now();
             for (keys, found) in distinct.chunks(KEPT_AT_ONCE).zip(found.chunks_mut(KEPT_AT_ONCE)) {
                 self.keep_trees(table, keys, &(moment.at..=moment.at))?;
                 for (key, row) in keys.iter().zip(found) {
-                    let hash = self.hot().hash(key.bytes);
-                    while table.read().is_reading_large_key(key.bytes, hash) && began.elapsed() < READ_WAIT {
-                        thread::sleep(READ_PAUSE);
-                    }
-                    *row = table.find(key.bytes, hash, moment.at, None);
+                    *row = table.find(key.bytes, self.hot().hash(key.bytes), moment.at, None);
                 }
             }
         }

@@ -293,21 +293,14 @@ impl EventTrees {
 
     /// Prepares to add a key whose events are about to be read. Events that are written from here on reach its entry. Returns `None`
     /// if there is no room, if the key belongs to other nodes, or if its events are being read or merged already.
-    ///
-    /// A large key that a waiting erasure or withdrawal has touched is read anew at once. Otherwise each lookup would sweep its events.
     pub(crate) fn reserve(&mut self, key: &[u8], hash: u64) -> Option<u64> {
         let is_wanted = self.coverage.has_begun() && self.coverage.ranges().has_key(key);
-        let needs_reading = |entry: &Entry| match entry.state {
-            State::Loaded => entry.tree.has_parts() && self.coverage.may_have_removed(entry.since),
-            State::Stale => true,
-            State::Reading => false,
-        };
-        match self.entry(key, hash).map(needs_reading) {
+        match self.entry(key, hash).map(|entry| entry.state) {
             None if is_wanted => {
                 let reservation = self.coverage.reserve();
                 self.insert(Entry::new(key, hash, State::Reading, reservation)).then_some(reservation)
             }
-            Some(true) if is_wanted => self.reserve_again(key, hash, u64::MAX),
+            Some(State::Stale) if is_wanted => self.reserve_again(key, hash, u64::MAX),
             _ => None,
         }
     }
@@ -332,16 +325,10 @@ impl EventTrees {
         let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
         let entry = found.filter(|entry| entry.since < change)?;
         let old = std::mem::replace(entry, Entry::new(key, hash, State::Reading, self.coverage.reserve()));
-        entry.had_parts = old.tree.has_parts();
         let bytes = old.bytes();
         self.budget.resize(bytes, entry.bytes());
         self.budget.free(old, bytes);
         Some(entry.since)
-    }
-
-    /// Whether the events of a key that was large are being read anew.
-    pub(crate) fn is_reading_large_key(&self, key: &[u8], hash: u64) -> bool {
-        self.entry(key, hash).is_some_and(|entry| entry.state == State::Reading && entry.had_parts)
     }
 
     /// Ends a reservation. If not all events were offered, its entry is removed. The entry may have been evicted meanwhile.
