@@ -257,12 +257,6 @@ impl Shape {
         words * size_of::<u64>() + self.layout.varying.len() * TEXT_BYTES
     }
 
-    /// Whether some aggregate needs each of its events, so that no summary can stand for them. Internal.
-    #[doc(hidden)]
-    pub fn keeps_single_events(&self) -> bool {
-        self.horizon_of_singles.0 > 0
-    }
-
     /// Hashes bytes with a key that clients cannot know, so they cannot choose values that collide.
     pub(super) fn hash(&self, domain: u64, bytes: &[u8]) -> u64 {
         self.hashing.hash_one((domain, bytes))

@@ -240,7 +240,7 @@ impl<'a> TreeReader<'a> {
     /// Whether a key that a lookup has missed gets a tree. Only one with many events that no summary can stand for may have to wait.
     fn is_admitted(&self, of_key: &[KeyRows<'_>]) -> Result<bool> {
         let shape = &self.table.shape;
-        if !shape.keeps_single_events() || count_rows(of_key) <= shape.part_sizes().large_key {
+        if count_rows(of_key) <= shape.part_sizes().large_key || shape.unsummarized().is_empty() {
             return Ok(true);
         }
         let singles = self.rows_since(of_key, self.folding.singles_from)?;
