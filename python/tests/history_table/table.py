@@ -184,6 +184,9 @@ class HistoryTable:
             # A user is warned once. Only a load has to say it each time.
             if not isinstance(route, Load):
                 self.notices[route, "move and back"] += self.notices[route, "move"]
+            # A topic can end a batch between a deletion and the new row, which is then a new event with a known id.
+            if isinstance(route, Topic):
+                self.notices[route, "delete, move"] += self.notices[route, "move"]
 
     def _changes(self, route: Route, step: int) -> dict[str, list[Change]]:
         """Takes a step in each history that has not taken it yet."""
