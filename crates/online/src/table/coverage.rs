@@ -237,6 +237,11 @@ impl Coverage {
         since < self.admits_after && self.waiting.iter().any(is_erasure)
     }
 
+    /// Whether a waiting change can have touched the entry of a key, so that reading the key anew would make the entry answer.
+    pub(super) fn doubts_entry(&self, since: u64, key: &[u8]) -> bool {
+        since < self.newest_change && !self.waiting.is_empty() && self.doubted.has_key(key)
+    }
+
     /// A number that grows with everything but writes that can change a winner, in any range.
     pub(super) fn changes(&self) -> u64 {
         self.changes

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use lineate_aggregate::tree::EventTree;
 use lineate_replica::Result;
-use lineate_segment::run::{KeyRef, RowSource, RunKeys};
+use lineate_segment::run::{RowSource, RunKeys};
 use lineate_types::limits;
 
 use super::{BYTES_AT_ONCE, EVENTS_AT_ONCE, event_row, reader::Room, rows_from, stored_batch};
@@ -70,11 +70,8 @@ impl Online {
         }));
         read.sort_unstable();
         for some in read.chunks(limits::LOAD_KEYS) {
-            let reserve = |key: &KeyRef<'_>| {
-                table.write().reserve_for_change(key.bytes, self.hot().hash(key.bytes), change)
-            };
-            let reserved: Vec<_> = some.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            if let Err(error) = self.read_reserved(table, &reserved, Room::Made) {
+            let reserve = |key: &[u8], hash| table.write().reserve_for_change(key, hash, change);
+            if let Err(error) = self.read_anew(table, some, Room::Made, reserve) {
                 // Another segment may be lost. These keys are unknown now, so their next lookup reports it.
                 tracing::debug!(history = %table.read_history, %error, "failed to read the keys of a load");
             }

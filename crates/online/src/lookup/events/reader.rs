@@ -110,13 +110,22 @@ impl<'a> TreeReader<'a> {
     ) -> Result<Vec<KeyRef<'k>>> {
         let (mut unfit, mut small, mut small_rows) = (Vec::new(), Vec::new(), 0);
         // A table that lacks keys only takes those that it has.
-        let is_taken =
-            |key: KeyRef<'_>| self.table.read().takes(key.bytes, self.online.hot().hash(key.bytes), origin);
-        for of_key in keys.iter().filter(|of_key| key_of(of_key).is_some_and(is_taken)) {
-            let rows = count_rows(of_key);
-            if room == Room::ForMiss && !self.is_admitted(of_key)? {
-                unfit.extend(key_of(of_key));
+        for of_key in keys {
+            let Some(key) = key_of(of_key) else { continue };
+            let (hash, rows) = (self.online.hot().hash(key.bytes), count_rows(of_key));
+            let (is_taken, had_large_tree) = {
+                let trees = self.table.read();
+                (trees.takes(key.bytes, hash, origin), trees.is_awaited(key.bytes, hash))
+            };
+            if !is_taken {
                 continue;
+            }
+            if room == Room::ForMiss && !had_large_tree && !self.is_admitted(of_key)? {
+                unfit.push(key);
+                continue;
+            }
+            if matches!(origin, Origin::Read(_)) && rows > self.table.shape.part_sizes().large_key {
+                self.table.write().note_large(key.bytes, hash);
             }
             if rows > self.at_once {
                 unfit.extend(self.read_large(of_key, origin)?);

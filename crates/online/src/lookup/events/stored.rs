@@ -2,9 +2,13 @@
 //!
 //! A lookup of now gives the keys their trees back, and answers from them. It reserves the entries before it takes the runs, so every event
 //! is in these runs or is offered by the apply thread. For keys that get no tree, and for the past, the aggregates are computed as for
-//! training sets.
+//! training sets. One thread at a time reads a large key, and other lookups wait for its tree.
 
-use std::{ops::RangeInclusive, sync::Arc};
+use std::{
+    ops::RangeInclusive,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use lineate_replica::{Error, Result, read::HistoryRuns};
 use lineate_segment::{
@@ -27,6 +31,8 @@ use crate::{
 const SORTED_LOCKED: usize = 4_096;
 /// The keys that get their trees at a time. Later ones may evict them.
 const KEPT_AT_ONCE: usize = 128;
+/// How long a lookup waits for the readers of large keys in all. Its own sweep would take about as long, and slow them.
+const READER_WAIT: Duration = Duration::from_secs(10);
 
 impl Online {
     /// Computes the aggregates of each key. The result has the same order.
@@ -48,10 +54,13 @@ impl Online {
         distinct.dedup();
         let mut found: RowCopies = vec![None; distinct.len()];
         if moment.is_now {
+            let deadline = Instant::now() + READER_WAIT;
             for (keys, found) in distinct.chunks(KEPT_AT_ONCE).zip(found.chunks_mut(KEPT_AT_ONCE)) {
                 self.keep_trees(table, keys, &(moment.at..=moment.at))?;
                 for (key, row) in keys.iter().zip(found) {
-                    *row = table.find(key.bytes, self.hot().hash(key.bytes), moment.at, None);
+                    let hash = self.hot().hash(key.bytes);
+                    table.await_reader(key.bytes, hash, deadline);
+                    *row = table.find(key.bytes, hash, moment.at, None);
                 }
             }
         }
@@ -87,9 +96,7 @@ impl Online {
         keys.iter().try_for_each(|key| self.renew_parts(table, *key, upcoming))?;
         let entry_bytes: usize = keys.iter().map(|key| bytes_of_empty_entry(key.bytes)).sum();
         self.hot().make_room_for_entries(entry_bytes, *upcoming.start());
-        let reserve = |key: &KeyRef<'_>| table.write().reserve(key.bytes, self.hot().hash(key.bytes));
-        let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-        self.read_reserved(table, &reserved, Room::ForMiss)
+        self.read_anew(table, keys, Room::ForMiss, |key, hash| table.write().reserve(key, hash))
     }
 
     /// Gives those of some ascending keys that have a tree from before the change with a clock a new one.
@@ -102,34 +109,48 @@ impl Online {
         keys: &[KeyRef<'_>],
         change: u64,
     ) -> Result<()> {
-        let mut outcome = Ok(());
-        for keys in keys.chunks(KEPT_AT_ONCE) {
-            let reserve =
-                |key: &KeyRef<'_>| table.write().reserve_again(key.bytes, self.hot().hash(key.bytes), change);
-            let reserved: Vec<_> = keys.iter().filter_map(|key| Some((*key, reserve(key)?))).collect();
-            outcome = outcome.and(self.read_reserved(table, &reserved, Room::Made));
-        }
-        outcome
+        let reserve = |key: &[u8], hash| table.write().reserve_again(key, hash, change);
+        let outcomes = keys.chunks(KEPT_AT_ONCE).map(|keys| self.read_anew(table, keys, Room::Made, reserve));
+        outcomes.fold(Ok(()), Result::and)
+    }
+
+    /// Gives new trees to those of some ascending keys that `reserve` takes, given a key and its hash. Goes on after an error.
+    ///
+    /// A key with a large tree is reserved and read by itself. So lookups wait for that key alone, and threads share the work.
+    pub(super) fn read_anew(
+        &self,
+        table: &EventTable,
+        keys: &[KeyRef<'_>],
+        room: Room,
+        reserve: impl Fn(&[u8], u64) -> Option<u64>,
+    ) -> Result<()> {
+        let hash = |key: &KeyRef<'_>| self.hot().hash(key.bytes);
+        let (large, small): (Vec<KeyRef<'_>>, Vec<KeyRef<'_>>) =
+            keys.iter().partition(|key| table.read().is_costly(key.bytes, hash(key)));
+        let read = |keys: &[KeyRef<'_>]| {
+            let reserved: Vec<_> =
+                keys.iter().filter_map(|key| Some((*key, reserve(key.bytes, hash(key))?))).collect();
+            self.read_reserved(table, &reserved, room)
+        };
+        large.chunks(1).map(read).fold(read(&small), Result::and)
     }
 
     /// Keeps the events of some ascending keys, and ends their reservations.
-    pub(super) fn read_reserved(
-        &self,
-        table: &EventTable,
-        reserved: &[(KeyRef<'_>, u64)],
-        room: Room,
-    ) -> Result<()> {
+    fn read_reserved(&self, table: &EventTable, reserved: &[(KeyRef<'_>, u64)], room: Room) -> Result<()> {
         let Some((_, last)) = reserved.last() else { return Ok(()) };
-        let keys: Vec<KeyRef<'_>> = reserved.iter().map(|(key, _)| *key).collect();
+        let mut outcome = Ok(());
         // One range of buckets at a time, so that only some of the segments are open.
-        let of_ranges = keys.chunk_by(|one, next| one.bucket.range() == next.bucket.range());
-        let unfit: Result<Vec<_>> =
-            of_ranges.map(|keys| self.read_keys(table, keys, Origin::Read(*last), room)).collect();
-        for (key, reservation) in reserved {
-            let has_all = unfit.as_ref().is_ok_and(|unfit| !unfit.iter().flatten().any(|unfit| unfit == key));
-            table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
+        for of_range in reserved.chunk_by(|one, next| one.0.bucket.range() == next.0.bucket.range()) {
+            let keys: Vec<KeyRef<'_>> = of_range.iter().map(|(key, _)| *key).collect();
+            let unfit = self.read_keys(table, &keys, Origin::Read(*last), room);
+            for (key, reservation) in of_range {
+                let has_all = unfit.as_ref().is_ok_and(|unfit| !unfit.contains(key));
+                table.write().release(key.bytes, self.hot().hash(key.bytes), *reservation, has_all);
+            }
+            table.announce_release();
+            outcome = outcome.and(unfit.map(drop));
         }
-        unfit.map(drop)
+        outcome
     }
 
     /// Returns the runs and segments with all events of some ascending keys from an event time on, and the files that stand for some of

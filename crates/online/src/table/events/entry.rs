@@ -19,6 +19,8 @@ pub(super) struct Entry {
     /// How many sweeps in a row have spared it, although it was not found.
     pub(super) spared: u8,
     pub(super) state: State,
+    /// Whether its events take so long to read that lookups wait for their reader, instead of each sweeping them.
+    pub(super) is_awaited: bool,
     /// The reservation with which its events were read; 0 if they were only offered, or read with all keys.
     pub(super) since: u64,
     pub(super) tree: EventTree,
@@ -37,7 +39,16 @@ pub(super) enum State {
 impl Entry {
     pub(super) fn new(key: &[u8], hash: u64, state: State, since: u64) -> Self {
         let is_used = AtomicBool::new(state == State::Reading);
-        Self { key: key.into(), hash, is_used, spared: 0, state, since, tree: EventTree::default() }
+        Self {
+            key: key.into(),
+            hash,
+            is_used,
+            spared: 0,
+            state,
+            is_awaited: false,
+            since,
+            tree: EventTree::default(),
+        }
     }
 
     pub(super) fn make_stale(&mut self, budget: &mut Share) {

@@ -10,6 +10,7 @@ mod trees;
 use std::{
     env,
     sync::{Arc, RwLockReadGuard, RwLockWriteGuard},
+    time::Instant,
 };
 
 use arrow::{
@@ -26,7 +27,7 @@ use lineate_state::catalog::Catalog;
 use lineate_types::{
     Aggregates, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(crate) use self::entry::bytes_of_empty_entry;
 use self::trees::EventTrees;
@@ -62,6 +63,8 @@ pub(crate) struct EventTable {
     trees: Arc<TableLock<EventTrees>>,
     /// Lookups that need the same parts take turns, so that only the first one reads them.
     part_turns: Arc<[Mutex<()>; PART_TURNS]>,
+    /// Wakes the lookups that wait for the reader of a large key. Its mutex is taken before the lock of the trees.
+    released: Arc<(Mutex<()>, Condvar)>,
     selection: Selection,
 }
 
@@ -161,6 +164,7 @@ impl EventTable {
             shape,
             trees: Arc::new(TableLock::new(trees)),
             part_turns: Arc::default(),
+            released: Arc::default(),
         })
     }
 
@@ -225,6 +229,21 @@ impl EventTable {
             .get(hash as usize % PART_TURNS)
             .expect("invariant: a remainder is below the length")
             .lock()
+    }
+
+    /// Waits while another thread reads the events of a large key, but not beyond a deadline. The caller must have no reservation.
+    pub(crate) fn await_reader(&self, key: &[u8], hash: u64, deadline: Instant) {
+        if self.read().is_awaited(key, hash) {
+            let (mutex, released) = &*self.released;
+            released.wait_while_until(&mut mutex.lock(), |()| self.read().is_awaited(key, hash), deadline);
+        }
+    }
+
+    /// Wakes the callers of [`Self::await_reader`], because reservations have ended.
+    pub(crate) fn announce_release(&self) {
+        let (mutex, released) = &*self.released;
+        drop(mutex.lock());
+        released.notify_all();
     }
 
     /// Compiles the values and filters, unless that is done. The table only begins afterwards, so the apply thread never compiles.

@@ -293,14 +293,24 @@ impl EventTrees {
 
     /// Prepares to add a key whose events are about to be read. Events that are written from here on reach its entry. Returns `None`
     /// if there is no room, if the key belongs to other nodes, or if its events are being read or merged already.
+    ///
+    /// A key that may be large does not wait for the background task to reach it, because each lookup would sweep its events until then.
     pub(crate) fn reserve(&mut self, key: &[u8], hash: u64) -> Option<u64> {
         let is_wanted = self.coverage.has_begun() && self.coverage.ranges().has_key(key);
-        match self.entry(key, hash).map(|entry| entry.state) {
+        let needs_reading = |entry: &Entry| match entry.state {
+            // The entries of a new table have only the events that were written since it began.
+            State::Loaded => {
+                (entry.is_costly() || self.coverage.is_new()) && self.coverage.doubts_entry(entry.since, key)
+            }
+            State::Stale => true,
+            State::Reading => false,
+        };
+        match self.entry(key, hash).map(needs_reading) {
             None if is_wanted => {
                 let reservation = self.coverage.reserve();
                 self.insert(Entry::new(key, hash, State::Reading, reservation)).then_some(reservation)
             }
-            Some(State::Stale) if is_wanted => self.reserve_again(key, hash, u64::MAX),
+            Some(true) if is_wanted => self.reserve_again(key, hash, u64::MAX),
             _ => None,
         }
     }
@@ -325,10 +335,28 @@ impl EventTrees {
         let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
         let entry = found.filter(|entry| entry.since < change)?;
         let old = std::mem::replace(entry, Entry::new(key, hash, State::Reading, self.coverage.reserve()));
+        entry.is_awaited = old.is_costly();
         let bytes = old.bytes();
         self.budget.resize(bytes, entry.bytes());
         self.budget.free(old, bytes);
         Some(entry.since)
+    }
+
+    /// Whether the tree of a key would take long to read again.
+    pub(crate) fn is_costly(&self, key: &[u8], hash: u64) -> bool {
+        self.entry(key, hash).is_some_and(Entry::is_costly)
+    }
+
+    /// Whether a thread reads the events of a key, and the key is known to be large.
+    pub(crate) fn is_awaited(&self, key: &[u8], hash: u64) -> bool {
+        self.entry(key, hash).is_some_and(|entry| entry.state == State::Reading && entry.is_awaited)
+    }
+
+    /// Notes that a key has turned out to be large while its events are read.
+    pub(crate) fn note_large(&mut self, key: &[u8], hash: u64) {
+        if let Some(entry) = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash)) {
+            entry.is_awaited = true;
+        }
     }
 
     /// Ends a reservation. If not all events were offered, its entry is removed. The entry may have been evicted meanwhile.
@@ -588,6 +616,36 @@ mod tests {
         trees.install(KeyedTree { key: b"card", hash: 1, tree: builder.finish() }, Origin::Read(reservation));
         trees.release(b"card", 1, reservation, true);
         assert!(count(&trees).is_none());
+    }
+
+    #[test]
+    fn a_large_key_that_a_change_may_have_touched_is_read_by_one_lookup_and_awaited_by_others() {
+        let ((mut trees, batch), now) = (counting(DurationUs(30 * DAY), None), TimestampUs(20 * DAY));
+        trees.begin(None, BucketRanges::ALL, now);
+        trees.coverage.finish(|_| true, now);
+        let shape = trees.shape.clone();
+        let tree_of = |trees: &EventTrees, key: &'static [u8], events: i64| {
+            let mut builder = TreeBuilder::new(&shape, trees.folding(upcoming_lookups(now)));
+            (0..events).for_each(|time| builder.push(&batch, event_at(TimestampUs(time)).row));
+            KeyedTree { key, hash: 1, tree: builder.finish() }
+        };
+        for (key, events) in [(&b"large"[..], 10_000), (b"small", 10)] {
+            trees.install(tree_of(&trees, key, events), Origin::Write);
+            assert_eq!(trees.reserve(key, 1), None);
+        }
+
+        trees.withdraw(Withdrawn::default());
+        assert_eq!(trees.reserve(b"small", 1), None);
+        let reservation = trees.reserve(b"large", 1).expect("the first lookup reads it");
+        assert!(trees.reserve(b"large", 1).is_none() && trees.is_awaited(b"large", 1));
+        trees.install(tree_of(&trees, b"large", 9_000), Origin::Read(reservation));
+        trees.release(b"large", 1, reservation, true);
+
+        // Its tree answers although the withdrawal still waits, and the background task has nothing left to do for the key.
+        let withdrawal = trees.coverage.next_changes()[0].clock;
+        assert!(trees.find(b"large", 1, now, None, &EventTree::default()).is_some());
+        assert!(!trees.is_awaited(b"large", 1));
+        assert_eq!([trees.reserve(b"large", 1), trees.reserve_again(b"large", 1, withdrawal)], [None, None]);
     }
 
     #[test]
