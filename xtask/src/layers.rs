@@ -62,6 +62,7 @@ const LAYERS: &[Layer] = &[
             "storage",
             "ledger",
             "segment",
+            "statistics",
             "intake",
             "state",
             "consensus",

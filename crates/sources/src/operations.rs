@@ -17,7 +17,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     Connections, Connectors,
-    commit::{Retried, SourceWriter},
+    commit::{Retried, SourceWriter, resumption},
     connection::System,
     files, following,
     listing::FilePattern,
@@ -162,6 +162,10 @@ impl Sources {
                 return Ok(Resumed { gap: writer.accept_doubt(principal).await? });
             }
             return Ok(Resumed::default());
+        }
+        if let Some((step, gap)) = resumption(&stored, accept_gap) {
+            node.sources().step(principal, (project, view), step, gap.as_deref()).await?;
+            return Ok(Resumed { gap });
         }
         let (mut step, mut gap) =
             (SourceStep { mode: Some(SourceMode::Running), ..SourceStep::default() }, None);

@@ -87,10 +87,12 @@ impl Sources {
             }
         }
         let compares = source.mirrors_or_compares();
-        let is_paused =
-            node.sources().stored(project, view)?.mode == lineate_state::command::SourceMode::Paused;
+        // After a stop for drift, a replay would write the rows that the source has kept out.
+        let stored = node.sources().stored(project, view)?;
+        let must_rest =
+            stored.mode == lineate_state::command::SourceMode::Paused || stored.has_stopped_for_drift();
         match outcome {
-            Err(Error::State(_)) if compares && !is_paused => Ok(false),
+            Err(Error::State(_)) if compares && !must_rest => Ok(false),
             outcome => outcome.map(|()| true),
         }
     }

@@ -46,7 +46,9 @@ pub use row_table::{OldHashesErasure, RowTable, RowTableChange};
 #[doc(hidden)]
 pub use seen_fields::{FieldPresence, SeenFields};
 pub use source::SourceDraft;
-pub use source_step::{KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom};
+pub use source_step::{
+    DriftState, DriftStatistic, KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom,
+};
 pub use spine::{SpineDraft, SplitDraft, TargetDraft};
 pub use withdraw::{Withdraw, WithdrawnRows};
 

@@ -55,8 +55,10 @@ impl Level {
     pub const SHARES: Self = Self(17);
     /// The level at which every route dates changes by one rule, with `past`, unique ids, erasures for good, and all decimals in windows.
     pub const KEPT_PAST: Self = Self(18);
+    /// The level with mirrors that stop at `max_drift`.
+    pub const DRIFT: Self = Self(19);
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::KEPT_PAST;
+    pub const SUPPORTED: Self = Self::DRIFT;
 }
 
 impl fmt::Display for Level {

@@ -4,7 +4,10 @@ use lineate_node::{
     Node,
     api::{SourceState, SourceStatus},
 };
-use lineate_state::catalog::sources::{Changes, MessageFormat, Origin, Source, is_timed_by_source};
+use lineate_state::{
+    catalog::sources::{Changes, MessageFormat, Origin, Source, is_timed_by_source},
+    command::SourceMode,
+};
 use lineate_types::{DurationUs, EventIdentity, Name, ViewDefinition};
 
 use crate::{
@@ -45,9 +48,13 @@ pub(crate) async fn run(
         before.extend(last.into_iter().flat_map(|last| last.findings));
     }
     let caveats = caveats(node, &status);
+    let drift = shown_drift(node, &status);
     let (node, project, name) = (node.clone(), result.project.clone(), view.clone());
     let models = blocking(move || Ok(risks.get(&node, &project, &name))).await?;
     result.findings = findings(&status, has_worked, &before);
+    if let Some((finding, why)) = result.findings.last_mut().zip(drift.as_ref()) {
+        finding.detail = Some(format!("it has stopped: {why}"));
+    }
     result.summary = summary(&status, &result.findings);
     if result.findings.is_empty()
         && status.state == SourceState::Following
@@ -61,9 +68,19 @@ pub(crate) async fn run(
     if status.rejected > 0 {
         result.query = format!(r#"SELECT * FROM "{}"."{view}_rejected" LIMIT 100"#, result.project);
     }
-    result.cause = status.error.unwrap_or_default();
+    result.cause = status.error.filter(|_| drift.is_none()).unwrap_or_default();
     models.add_to(result);
     Ok(())
+}
+
+/// Why a source has stopped, if that was for drift. Unlike other errors, this one quotes no value, so an alert can have it.
+fn shown_drift(node: &Node, status: &SourceStatus) -> Option<String> {
+    let stored = node.sources().stored(&status.project, &status.view).ok()?;
+    let is_for_drift = status.state == SourceState::Stopped && stored.has_stopped_for_drift();
+    match stored.mode {
+        SourceMode::Stopped(why) if is_for_drift => Some(why),
+        _ => None,
+    }
 }
 
 /// What a source cannot know, so that a passed check does not promise too much.

@@ -61,7 +61,8 @@ Examples:
   lineate source resume payments --accept-gap --yes    although messages or versions are gone
 
 A source stops if going on would lose or repeat rows, and `lineate source status` says which. `--accept-gap` goes on at the \
-earliest that is left, or at the start of a topic or table that was created again. It needs the role `operate`, and is recorded \
+earliest that is left, or at the start of a topic or table that was created again. After a stop for `max_drift`, it lets the next \
+reading drift as far as the status has shown. It needs the role `operate`, and is recorded \
 in the ledger.";
 
 const RETRY_EXAMPLES: &str = "\
@@ -170,8 +171,11 @@ async fn confirm_gap(client: &Client, view: &str) -> Result<(), Error> {
     }
     let mut page = Page::default();
     listing.text(&mut page);
-    match confirm::confirmed(format!("{}Go on, although rows may be lost or read again?", page.as_str()))
-        .await?
+    match confirm::confirmed(format!(
+        "{}Go on, although rows may be lost, changed or read again?",
+        page.as_str()
+    ))
+    .await?
     {
         true => Ok(()),
         false => Err(Error::Usage(format!("no gap was accepted, and the source of {view} stays as it is"))),

@@ -29,6 +29,8 @@ pub use rows::{
     LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
 #[doc(hidden)]
+pub use rows::{FeatureDrift, ValueDrift};
+#[doc(hidden)]
 pub use sources::{Content, Envelope, Messages, RowHistory, RowTiming, SourceState, SourceStatus};
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 

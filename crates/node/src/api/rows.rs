@@ -96,7 +96,7 @@ pub struct LoadFile {
 }
 
 /// What a load would do to a view version, and to those that share its rows. Current values are those that a lookup returns now.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct PlannedLoad {
     /// The view version.
@@ -117,8 +117,35 @@ pub struct PlannedLoad {
     pub withdraws: bool,
     /// For each feature, the number of current values that would change, if any would.
     pub changed_values: BTreeMap<String, u64>,
+    /// `None` for a view of events, and if no row would be loaded.
+    #[doc(hidden)]
+    pub drift: Option<ValueDrift>,
     /// What would be left out, renamed or converted.
     pub notices: Vec<Notice>,
+}
+
+/// How far a load would move the current values of a whole view. Internal.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ValueDrift {
+    /// The keys that are compared.
+    pub keys: u64,
+    /// Those of them that would lose their current row.
+    pub deleted_keys: u64,
+    /// Each feature but times.
+    pub features: Vec<FeatureDrift>,
+    /// The event times of the rows that are served now.
+    pub served_event_times: Option<lineate_segment::segment::TimeRange>,
+}
+
+/// How far a load would move the current values of a feature. A statistic is `None` if one side lacks what it needs. Internal.
+#[derive(Debug, Clone, PartialEq)]
+pub struct FeatureDrift {
+    /// The feature.
+    pub name: Name,
+    /// The distance of its values, as a monitor measures it.
+    pub distance: Option<f64>,
+    /// The difference in the share of missing values.
+    pub missing: Option<f64>,
 }
 
 /// How features were set in rows that a view has.

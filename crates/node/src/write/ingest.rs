@@ -6,6 +6,7 @@ mod all_loads;
 mod collisions;
 mod dating;
 mod differences;
+mod drift;
 mod files;
 mod of_source;
 mod plan;

@@ -25,11 +25,11 @@ pub use kept_loads::{FILE_WITHDRAWAL_NOTE, KnownTimeGaps, first_commits, kept_lo
 #[doc(hidden)]
 pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
-pub use pending::{
-    ChangedValues, MatchedValues, ValueFiles, changed_values, values_changed_by_replacing_all,
-};
+pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
 #[doc(hidden)]
-pub use pending::{LoadCount, TiedRows, dating, distant_repeats, ranks_of};
+pub use pending::{
+    ComparedKeys, CurrentRows, LoadCount, PendingLoad, TiedRows, dating, distant_repeats, ranks_of,
+};
 pub use recorded_rows::recorded_schema;
 pub use removed_rows::removed_rows;
 pub use row_counts::{RowRange, count_rows, count_rows_without};

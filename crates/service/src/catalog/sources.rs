@@ -85,5 +85,6 @@ pub(super) fn message(source: &Source) -> view::Source {
         compare_us: source.compare.map(|period| period.0),
         where_json: source.filter.as_deref().map(conditions_json),
         deleted_json: source.deleted.as_deref().map(conditions_json),
+        max_drift: source.max_drift.map(|share| f64::from(share) / 1e6),
     }
 }

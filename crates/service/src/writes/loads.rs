@@ -1,6 +1,8 @@
 //! Loads files into a view, or rows of other views.
 
-use lineate_node::api::{Filled, FilledSource, LoadFile, LoadReport, LoadRequest, PlannedLoad, Reading};
+use lineate_node::api::{
+    FeatureDrift, Filled, FilledSource, LoadFile, LoadReport, LoadRequest, PlannedLoad, Reading, ValueDrift,
+};
 use lineate_proto::v1::{
     self, FillEvent, FillReport, FillRequest, FillValuesEvent, FillValuesReport, FillValuesRequest,
     IngestEvent, IngestPlan, IngestPlanEvent, IngestRequest, fill_event, fill_report, fill_values_event,
@@ -289,6 +291,23 @@ fn planned_message(planned: PlannedLoad) -> ingest_plan::View {
         new_entities: planned.new_entities,
         changed_values: planned.changed_values,
         removed_entities: planned.removed_entities,
+        drift: planned.drift.map(drift_message),
+    }
+}
+
+fn drift_message(drift: ValueDrift) -> ingest_plan::Drift {
+    let of_features = |statistic: fn(&FeatureDrift) -> Option<f64>| {
+        drift
+            .features
+            .iter()
+            .filter_map(|feature| Some((feature.name.to_string(), statistic(feature)?)))
+            .collect()
+    };
+    ingest_plan::Drift {
+        keys: drift.keys,
+        deleted_keys: drift.deleted_keys,
+        distance: of_features(|feature| feature.distance),
+        missing: of_features(|feature| feature.missing),
     }
 }
 

@@ -7,6 +7,7 @@ mod batches;
 mod comparison;
 mod dating;
 mod decoding;
+mod drift;
 mod erased_rows;
 mod file_rows;
 mod filters;
@@ -25,6 +26,7 @@ mod writer;
 
 pub(crate) use batches::ConvertedBatch;
 pub use comparison::{UploadComparison, load_differences};
+pub(crate) use drift::resumption;
 pub use lingering_keys::SurveyNeed;
 pub(crate) use replay::{HistoryReplay, StateReplay};
 pub use replay::{ReplayOptions, ReplayedRows};

@@ -178,7 +178,7 @@ impl<'a> SourceWriter<'a> {
     /// rows are made equal to them.
     ///
     /// # Errors
-    /// Those of [`Self::write`].
+    /// Those of [`Self::write`] and of [`Self::check_drift`].
     pub(crate) async fn commit_load(
         &mut self,
         mut load: SpooledRows<'a>,
@@ -221,12 +221,15 @@ impl<'a> SourceWriter<'a> {
         let mut rejected = load.rejected.finish(rejected_name.clone()).await?;
         let Some(how) = comparison else {
             self.store_findings(&findings, &mut step);
-            return self.load(SourceRows::Converted(files), rejected, step).await;
+            let rows = SourceRows::Converted(files);
+            self.check_drift(&rows, false, &mut step).await?;
+            return self.load(rows, rejected, step).await;
         };
         let is_whole = snapshot.is_some();
         let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
         let Differences { rows, written, vanished, restored_until, .. } =
             self.compare(table, origin, how).await?;
+        self.check_drift(&rows, is_whole, &mut step).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);
             if vanished > 0

@@ -81,6 +81,9 @@ pub struct Source {
     /// Messages that meet all of these are deletions.
     #[n(9)]
     pub deleted: Option<Vec<FieldCondition>>,
+    /// How far a reading of a mirror may move the current values, in millionths. Since level 19.
+    #[n(10)]
+    pub max_drift: Option<u32>,
 }
 
 /// How a source follows updates and deletions.
@@ -260,6 +263,11 @@ impl Source {
         matches!(self.origin, Origin::Table { cursor: None, .. })
     }
 
+    /// Whether another source has the same `where` and `deleted`.
+    pub(crate) fn has_conditions_of(&self, other: &Self) -> bool {
+        self.filter == other.filter && self.deleted == other.deleted
+    }
+
     /// Whether a position of this source means the same for another one. Files are remembered one by one, whatever their pattern.
     pub fn shares_position(&self, other: &Self) -> bool {
         let is_same = match (&self.origin, &other.origin) {
@@ -294,7 +302,8 @@ impl Source {
         let compare = self.compare.map(|period| format!("compare: {period}"));
         let filter = self.filter.as_ref().map(|filter| format!("where: {}", conditions_json(filter)));
         let deleted = self.deleted.as_ref().map(|deleted| format!("deleted: {}", conditions_json(deleted)));
-        [Some(self.to_string()), first, second, known, since, changes, compare, filter, deleted]
+        let max_drift = self.max_drift.map(|share| format!("max_drift: {}", f64::from(share) / 1e6));
+        [Some(self.to_string()), first, second, known, since, changes, compare, filter, deleted, max_drift]
             .into_iter()
             .flatten()
             .collect()

@@ -211,6 +211,11 @@ impl Watch {
         }
     }
 
+    /// Whether it is a source with `max_drift`, which came with level 19.
+    pub(crate) fn limits_drift(&self) -> bool {
+        matches!(self, Self::Source(source) if source.max_drift.is_some())
+    }
+
     /// Whether it is a monitor with `max_skew`, which came with level 14.
     pub(crate) fn limits_skew(&self) -> bool {
         matches!(self, Self::Monitor(Monitor { max_skew: Some(_), .. }))

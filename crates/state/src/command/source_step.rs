@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Hash, TimestampUs};
+use lineate_types::{Hash, Name, TimestampUs};
 use minicbor::{Decode, Encode};
 
 /// The first and the last offset of some messages, by partition.
@@ -38,6 +38,37 @@ pub struct SourceStep {
     /// What is known about the fields of its data afterwards. Since level 15.
     #[n(8)]
     pub fields: Option<super::SeenFields>,
+    /// What `max_drift` remembers afterwards. Since level 19.
+    #[n(9)]
+    pub drift: Option<DriftState>,
+}
+
+/// What `max_drift` remembers from one reading of a mirror to the next. Since level 19.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub struct DriftState {
+    /// Whether `where` or `deleted` has changed since the whole table was last compared.
+    #[n(0)]
+    pub has_new_conditions: bool,
+    /// The statistics above the limit for which the source has stopped, in millionths.
+    #[n(1)]
+    pub shown: BTreeMap<DriftStatistic, u32>,
+    /// Those that an operator has accepted for the next reading.
+    #[n(2)]
+    pub accepted: BTreeMap<DriftStatistic, u32>,
+}
+
+/// What `max_drift` limits.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub enum DriftStatistic {
+    /// The share of the keys that would be deleted.
+    #[n(0)]
+    DeletedKeys,
+    /// How far the values of this feature would move.
+    #[n(1)]
+    Distance(#[n(0)] Name),
+    /// How much the share of missing values of this feature would change.
+    #[n(2)]
+    Missing(#[n(0)] Name),
 }
 
 /// Whether a source runs.

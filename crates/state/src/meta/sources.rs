@@ -12,7 +12,7 @@ use crate::{
     Error, Position, Refusal, Result,
     catalog::{Resolved, sources::Source, watches::Watch},
     codec,
-    command::{KnownFile, SeenFields, SourceMode, SourcePosition, SourceStep},
+    command::{DriftState, KnownFile, SeenFields, SourceMode, SourcePosition, SourceStep},
     level::Level,
     scan::scan_kind,
 };
@@ -50,6 +50,17 @@ pub struct StoredSource {
     /// What is known about the fields of its data. Since level 15.
     #[n(8)]
     pub fields: Option<SeenFields>,
+    /// What `max_drift` remembers. Since level 19.
+    #[n(9)]
+    pub drift: Option<DriftState>,
+}
+
+impl StoredSource {
+    /// Whether it has stopped because a reading has exceeded its `max_drift`. Internal.
+    #[doc(hidden)]
+    pub fn has_stopped_for_drift(&self) -> bool {
+        self.drift.as_ref().is_some_and(|state| !state.shown.is_empty())
+    }
 }
 
 #[derive(Debug, Default)]
@@ -94,6 +105,9 @@ impl Meta {
         self.check_level(Level::SOURCES, "a source")?;
         if step.fields.is_some() {
             self.check_level(Level::FEEDS, "counting the fields of a source")?;
+        }
+        if step.drift.is_some() {
+            self.check_level(Level::DRIFT, "the drift of a source")?;
         }
         if step.empty_rows.is_some() {
             self.check_level(Level::RANKING_FEATURES, "counting the empty rows of a source")?;
@@ -150,6 +164,9 @@ impl Meta {
             if step.fields.is_some() {
                 stored.fields.clone_from(&step.fields);
             }
+            if step.drift.is_some() {
+                stored.drift.clone_from(&step.drift);
+            }
             if let Some(mode) = &step.mode {
                 stored.mode = mode.clone();
             }
@@ -186,10 +203,16 @@ impl Meta {
             start: 1,
             empty_rows: None,
             fields: None,
+            drift: None,
         };
         let stored = match self.sources.stored.remove(&key) {
             None => new,
-            Some(old) if old.source.shares_position(source) => StoredSource { source: new.source, ..old },
+            Some(mut old) if old.source.shares_position(source) => {
+                if source.max_drift.is_some() && !old.source.has_conditions_of(source) {
+                    old.drift.get_or_insert_default().has_new_conditions = true;
+                }
+                StoredSource { source: new.source, ..old }
+            }
             Some(old) => {
                 self.forget_files_of_source(&key, batch);
                 let mode = if old.mode == SourceMode::Paused { old.mode } else { SourceMode::Running };

@@ -64,6 +64,12 @@ impl Report for IngestPlan {
                 "new_entities": view.new_entities,
                 "removed_entities": view.removed_entities,
                 "changed_values": view.changed_values,
+                "drift": view.drift.as_ref().map(|drift| json!({
+                    "keys": drift.keys,
+                    "deleted_keys": drift.deleted_keys,
+                    "distance": drift.distance,
+                    "missing": drift.missing,
+                })),
             })
         };
         json!({
@@ -91,7 +97,16 @@ fn describe(page: &mut Page, view: &View) {
         0 => String::new(),
         removed => format!("the current rows of {} more, which are not in the files", number::count(removed)),
     };
-    page.facts([("would change", changed), ("entities", entities), ("would remove", removed)]);
+    let drift = view.drift.as_ref().filter(|drift| drift.keys > 0);
+    let deleted = drift.filter(|drift| drift.deleted_keys > 0).map(|drift| {
+        format!("{} of {}", number::count(drift.deleted_keys), number::counted(drift.keys, "key"))
+    });
+    page.facts([
+        ("would change", changed),
+        ("entities", entities),
+        ("would remove", removed),
+        ("would delete", deleted.filter(|_| view.removed_entities == 0).unwrap_or_default()),
+    ]);
     if view.skipped_files > 0 {
         let files = number::counted(view.skipped_files, "file");
         page.note(&format!(
@@ -103,12 +118,24 @@ fn describe(page: &mut Page, view: &View) {
     }
     let mut features: Vec<(&String, &u64)> = view.changed_values.iter().collect();
     features.sort_by_key(|(_, count)| Reverse(**count));
-    let mut table = Table::new([("FEATURE", Side::Left), ("CHANGED", Side::Right)]);
-    for (feature, count) in features.iter().take(LISTED) {
-        table.row([(*feature).clone(), number::count(**count)]);
-    }
+    let listed =
+        features.iter().take(LISTED).map(|(feature, count)| ((*feature).clone(), number::count(**count)));
+    let (name_column, count_column) = (("FEATURE", Side::Left), ("CHANGED", Side::Right));
     page.gap();
-    page.table(&table);
+    if let Some(drift) = drift {
+        let mut table =
+            Table::new([name_column, count_column, ("DISTANCE", Side::Right), ("MISSING", Side::Right)]);
+        for (feature, count) in listed {
+            let [distance, missing] = [&drift.distance, &drift.missing]
+                .map(|values| values.get(&feature).map(|value| format!("{value:.2}")).unwrap_or_default());
+            table.row([feature, count, distance, missing]);
+        }
+        page.table(&table);
+    } else {
+        let mut table = Table::new([name_column, count_column]);
+        listed.for_each(|(feature, count)| table.row([feature, count]));
+        page.table(&table);
+    }
     if features.len() > LISTED {
         page.note(&format!("and {} more; --format json has all", features.len() - LISTED));
     }

@@ -207,6 +207,7 @@ fn source(source: &Source) -> String {
         source.compare_us.map(|period| format!("compared every {}", duration(period))),
         source.where_json.as_ref().map(|conditions| format!("where {conditions}")),
         source.deleted_json.as_ref().map(|conditions| format!("deleted if {conditions}")),
+        source.max_drift.map(|limit| format!("max drift {limit}")),
     ];
     settings.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -372,7 +373,8 @@ fn source_document(source: &Source) -> Value {
     let conditions = [("where", &source.where_json), ("deleted", &source.deleted_json)]
         .into_iter()
         .filter_map(|(name, text)| Some((name.to_owned(), serde_json::from_str(text.as_ref()?).ok()?)));
-    Value::Object(texts.chain(conditions).collect())
+    let max_drift = source.max_drift.map(|limit| ("max_drift".to_owned(), json!(limit)));
+    Value::Object(texts.chain(conditions).chain(max_drift).collect())
 }
 
 fn aggregate_document(aggregate: &Aggregate) -> Value {

@@ -1,6 +1,7 @@
 //! The loads of a source. One command commits them with its rejected messages and its step.
 
 mod overlap;
+mod planned_drift;
 
 use std::sync::Arc;
 
@@ -118,6 +119,7 @@ pub struct SourceLoad {
 
 /// Internal.
 #[doc(hidden)]
+#[derive(Clone)]
 pub enum SourceRows {
     /// Files that all versions read.
     Files(Vec<SourceFile>),
@@ -125,6 +127,54 @@ pub enum SourceRows {
     Converted(Vec<SourceFile>),
     /// For each version, the rows that it lacks, if any. Only those of the newest one can break a rule.
     Compared(Vec<Option<SourceFile>>),
+}
+
+impl SourceRows {
+    fn route(&self) -> LoadRoute {
+        match self {
+            Self::Files(_) => LoadRoute::WatchedFiles,
+            Self::Converted(_) => LoadRoute::Table,
+            Self::Compared(_) => LoadRoute::Comparison,
+        }
+    }
+
+    /// What each receiver reads, if anything. Converted rows get the identity `unique`.
+    async fn sources(
+        &self,
+        replica: &Replica,
+        receivers: &[Receiver],
+        unique: Hash,
+        cancellation: &Cancellation,
+    ) -> Result<Vec<Option<Sources>>> {
+        let files: Vec<&[SourceFile]> = match self {
+            Self::Files(files) if files.is_empty() => Vec::new(),
+            Self::Files(files) => {
+                let view = &asked_for(receivers)?.view;
+                let mut sources = sources_of(replica, view, files).await?;
+                sources.is_of_source = true;
+                let request = request_for(view, &[]);
+                let (sources, _) =
+                    recognise(replica, sources, &request, receivers, None, cancellation).await?;
+                return Ok(vec![Some(marked(sources, files)); receivers.len()]);
+            }
+            Self::Converted(files) => files.chunks(1).collect(),
+            Self::Compared(files) => files.iter().map(Option::as_slice).collect(),
+        };
+        let mut of_receivers = Vec::new();
+        for (Receiver { view, .. }, file) in receivers.iter().zip(files) {
+            of_receivers.push(match file {
+                [] => None,
+                file => Some(known_by(marked(sources_of(replica, view, file).await?, file), unique)),
+            });
+        }
+        Ok(of_receivers)
+    }
+
+    /// Says that no rule stops the rows of an earlier version, if a comparison has left out such rows already.
+    fn judged_for(&self, receiver: &Receiver, unique: Hash) -> Option<Stopped> {
+        (receiver.earlier.is_some() && matches!(self, Self::Compared(_)))
+            .then(|| Stopped { files: vec![unique], rows: None })
+    }
 }
 
 impl SourceLoad {
@@ -146,31 +196,7 @@ impl SourceLoad {
             IDENTITY_DOMAIN,
             format!("{:?} {}", step.expected, replica.commands.now().0).as_bytes(),
         );
-        let mut of_receivers = Vec::new();
-        match &rows {
-            SourceRows::Files(files) if files.is_empty() => {}
-            SourceRows::Files(files) => {
-                let mut sources = sources_of(replica, view, files).await?;
-                sources.is_of_source = true;
-                let (sources, _) =
-                    recognise(replica, sources, &request, &receivers, None, cancellation).await?;
-                of_receivers = vec![Some(marked(sources, files)); receivers.len()];
-            }
-            SourceRows::Converted(files) => {
-                for (Receiver { view, .. }, file) in receivers.iter().zip(files.chunks(1)) {
-                    of_receivers
-                        .push(Some(known_by(marked(sources_of(replica, view, file).await?, file), unique)));
-                }
-            }
-            SourceRows::Compared(files) => {
-                for (Receiver { view, .. }, file) in receivers.iter().zip(files) {
-                    of_receivers.push(match file.as_slice() {
-                        [] => None,
-                        file => Some(known_by(marked(sources_of(replica, view, file).await?, file), unique)),
-                    });
-                }
-            }
-        }
+        let of_receivers = rows.sources(replica, &receivers, unique, cancellation).await?;
         let mut of_rejected = None;
         if let Some((view, file)) = rejected {
             let file = [file];
@@ -179,18 +205,13 @@ impl SourceLoad {
         }
 
         let (requester, request, erased) = (&requester, &*request, replica.erased_keys().await?);
-        let route = match &rows {
-            SourceRows::Files(_) => LoadRoute::WatchedFiles,
-            SourceRows::Converted(_) => LoadRoute::Table,
-            SourceRows::Compared(_) => LoadRoute::Comparison,
-        };
         let loading = Loading {
             replica,
             notices,
             requester,
             request,
             replaced: None,
-            route,
+            route: rows.route(),
             run: None,
             erased,
             progress,
@@ -200,9 +221,7 @@ impl SourceLoad {
         let mut stopped = None;
         for (receiver, sources) in receivers.iter().zip(&of_receivers) {
             let Some(sources) = sources else { continue };
-            if receiver.earlier.is_some() && matches!(rows, SourceRows::Compared(_)) {
-                stopped = Some(Stopped { files: vec![unique], rows: None });
-            }
+            stopped = rows.judged_for(receiver, unique).or(stopped);
             written.extend(loading.write(receiver, sources, &mut stopped).await?);
         }
         for of_version in &mut written {

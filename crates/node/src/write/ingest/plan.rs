@@ -1,16 +1,13 @@
 //! Says what a load would do. Its segments are written as for a load, compared with the rows of the view, and removed again.
 
-use lineate_replica::{
-    Cancellation, Replica,
-    read::{changed_values, values_changed_by_replacing_all},
-};
+use lineate_replica::{Cancellation, Replica, read::PendingLoad};
 use lineate_state::catalog::Catalog;
 use lineate_types::{Requester, ViewDefinition};
 
 use super::{
     LoadRoute, Loading, Segments, Sources, Stopped,
     all_loads::{StoredLoads, check_has_rows, compare},
-    asked_for, recognise,
+    asked_for, drift, recognise,
 };
 use crate::{
     Result,
@@ -108,12 +105,21 @@ impl Loading<'_> {
         let comparing = tokio::task::spawn_blocking(move || {
             let on_keys =
                 |done| progress(Progress { phase: "comparing", done, total: None, unit: "rows", rows: 0 });
-            let count = if stored.is_some() { values_changed_by_replacing_all } else { changed_values };
-            let changes = count(&replica, &view, &segments, up_to, &cancellation, on_keys);
+            let load = PendingLoad {
+                replica: &replica,
+                view: &view,
+                segments: &segments,
+                stored_rows_stay: stored.is_none(),
+                up_to,
+                cancellation: &cancellation,
+            };
+            let changes = load.changed_values(on_keys)?;
+            let has_drift = view.identity.is_none() && !segments.is_empty();
+            let drift = has_drift.then(|| drift::measure(&load, false, on_keys)).transpose()?;
             drop(lease);
-            changes
+            Ok::<_, crate::Error>((changes, drift))
         });
-        let changes = comparing.await??;
+        let (changes, drift) = comparing.await??;
         let changed_values = features.into_iter().zip(changes.of_features).filter(|(_, count)| *count > 0);
         let planned = PlannedLoad {
             view: receiver.view.to_string(),
@@ -125,6 +131,7 @@ impl Loading<'_> {
             changed_values: changed_values.collect(),
             removed_entities: changes.removed_keys,
             withdraws: stored == Some(StoredLoads::Different),
+            drift,
             notices: rows.notices,
         };
         Ok((planned, stored))
@@ -132,7 +139,7 @@ impl Loading<'_> {
 }
 
 /// A version that returns all that those with the same rows return: it has the features of the newest one, and the longest TTL.
-fn widest_version(catalog: &Catalog, view: &ViewDefinition) -> ViewDefinition {
+pub(super) fn widest_version(catalog: &Catalog, view: &ViewDefinition) -> ViewDefinition {
     let versions = || catalog.views().filter(|version| version.history == view.history);
     let ttls: Option<Vec<_>> = versions().map(|version| version.ttl).collect();
     let ttl = ttls.and_then(|ttls| ttls.into_iter().max());

@@ -2,6 +2,7 @@
 
 mod changed_values;
 mod copy_order;
+mod current_rows;
 pub mod dating;
 mod distant_repeats;
 mod load_step;
@@ -14,7 +15,8 @@ use std::{ops::Range, sync::Arc};
 use lineate_segment::segment::{Segment, SegmentInfo};
 use lineate_types::TimestampUs;
 
-pub use changed_values::{ChangedValues, changed_values, values_changed_by_replacing_all};
+pub use changed_values::{ChangedValues, changed_values};
+pub use current_rows::{ComparedKeys, CurrentRows, PendingLoad};
 pub use distant_repeats::distant_repeats;
 pub use stored_versions::ranks_of;
 pub use tied_rows::TiedRows;

@@ -6,7 +6,7 @@ use lineate_types::{DurationUs, Name, TimestampUs};
 use serde::Deserialize;
 
 use super::{
-    Entity, Feature, TypedName, View,
+    Entity, Feature, Limit, TypedName, View,
     field_conditions::{self, WrittenConditions},
 };
 use crate::{
@@ -60,6 +60,9 @@ pub struct Source {
     pub filter: Option<WrittenConditions>,
     /// Takes messages or rows for deletions if these fields have these values, as in `{deleted_at: {not: null}}`.
     pub deleted: Option<WrittenConditions>,
+    /// Stops a mirror before it deletes a greater share of the keys, or moves a feature of a promoted model by a greater `distance` or
+    /// `missing`.
+    pub max_drift: Option<Limit>,
 }
 
 impl Source {
@@ -85,6 +88,7 @@ impl Source {
                 compare: self.compare.as_deref().map(|text| period("compare", Some(text))).transpose()?,
                 filter: conditions("where", self.filter.as_ref())?,
                 deleted: conditions("deleted", self.deleted.as_ref())?,
+                max_drift: self.max_drift.map(|limit| limit.0),
             })
         };
         resolve().map_err(|why: String| Error::Invalid(format!("source: {why}")))
@@ -176,6 +180,7 @@ impl From<&sources::Source> for Source {
             compare: source.compare.map(|period| period.to_string()),
             filter: source.filter.as_deref().map(field_conditions::written),
             deleted: source.deleted.as_deref().map(field_conditions::written),
+            max_drift: source.max_drift.map(Limit),
         };
         match source.origin.clone() {
             Origin::Files { pattern } => Self { files: Some(pattern), ..common },

@@ -111,6 +111,9 @@ impl Resolved {
         let mut aggregates =
             self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
         let mut schedules = self.views.iter().filter_map(|view| view.derived()?.schedule);
+        if watches.clone().any(Watch::limits_drift) {
+            return Level::DRIFT;
+        }
         if watches.clone().any(|watch| watch.has_past_or_unique_ids() || matches!(watch, Watch::Accept(_)))
             || schedules.any(|schedule| schedule.until.is_some())
             || aggregates.clone().any(|aggregate| aggregate.has_decimals_of_level_18())

@@ -23,6 +23,7 @@ impl Planner<'_> {
             let source = self.with_default_changes(written.resolve(&view.name)?);
             check_view(view, &source, written.known.is_some())
                 .and_then(|()| source_changes::check_view(view, &source))
+                .and_then(|()| check_max_drift(view, &source))
                 .map_err(|why| Error::Invalid(format!("source: {why}")))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
             let warning = warning_about_updates(view, &source);
@@ -55,8 +56,10 @@ impl Planner<'_> {
     /// Says so if other conditions do not reach the rows that were read.
     fn warning_about_conditions(&self, source: &Source) -> Option<String> {
         let earlier = self.before.source(&self.project, &source.view)?;
-        let is_same = earlier.filter == source.filter && earlier.deleted == source.deleted;
-        if is_same || source.mirrors_or_compares() || !earlier.shares_position(source) {
+        if earlier.has_conditions_of(source)
+            || source.mirrors_or_compares()
+            || !earlier.shares_position(source)
+        {
             return None;
         }
         Some(format!(
@@ -241,6 +244,25 @@ fn check_comparison(view: &ViewDefinition, source: &Source) -> Result<(), String
         );
     }
     Ok(())
+}
+
+/// Refuses `max_drift` where it could not keep a broken table from the view.
+fn check_max_drift(view: &ViewDefinition, source: &Source) -> Result<(), String> {
+    let refusal = match &source.origin {
+        _ if source.max_drift.is_none() => return Ok(()),
+        _ if view.identity.is_some() => {
+            "`max_drift` compares the current row of each key, which a view of events lacks; give its features `rules` instead"
+        }
+        Origin::Table { cursor: Some(_), .. } => {
+            "a source with a `cursor` commits rows before it compares the table, so `max_drift` could not stop them; remove one of the two"
+        }
+        Origin::Topic { .. } => {
+            "`max_drift` is only for mirrors of files and tables; give the features of a topic `rules` instead"
+        }
+        _ if source.changes == Some(Changes::Mirror) => return Ok(()),
+        _ => "`max_drift` is only for mirrors; say `changes: mirror`",
+    };
+    Err(refusal.to_owned())
 }
 
 /// Says how updates of a table would give wrong values, if its definition suggests that it has some.

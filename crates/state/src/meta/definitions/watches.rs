@@ -39,6 +39,9 @@ impl Meta {
             if watch.as_ref().is_some_and(Watch::limits_skew) {
                 self.check_level(Level::SKEW, "a monitor with `max_skew`")?;
             }
+            if watch.as_ref().is_some_and(Watch::limits_drift) {
+                self.check_level(Level::DRIFT, "a source with `max_drift`")?;
+            }
             if watch.as_ref().is_some_and(Watch::has_past_or_unique_ids) {
                 self.check_level(Level::KEPT_PAST, "a view with `past` or `unique_ids`")?;
             }

@@ -1,0 +1,85 @@
+//! The drift of a source's load. Its segments are written as for the load, measured, and removed again.
+
+use lineate_replica::{Cancellation, Replica, read::PendingLoad, system};
+use lineate_types::{Hash, Requester, ViewDefinition};
+
+use super::{
+    super::{Loading, asked_for, drift, plan::widest_version},
+    IDENTITY_DOMAIN, SourceRows, request_for,
+};
+use crate::{
+    Node, Result,
+    api::{Freshness, OnProgress, Progress, ValueDrift},
+    write::Receiver,
+};
+
+impl SourceRows {
+    /// How far these rows would move each version that gets some. With `only_staying_keys`, keys that come or go are left out. Commits
+    /// nothing.
+    ///
+    /// # Errors
+    /// A file does not fit, the disk is full, or a segment is damaged.
+    pub async fn drift(
+        &self,
+        node: &Node,
+        receivers: &[Receiver],
+        only_staying_keys: bool,
+        progress: &OnProgress,
+        cancellation: &Cancellation,
+    ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
+        let replica: &Replica = node.replica();
+        let unique = Hash::in_domain(IDENTITY_DOMAIN, b"a load that is only measured");
+        let of_receivers = self.sources(replica, receivers, unique, cancellation).await?;
+        let (requester, request) =
+            (Requester::from(&system()), request_for(&asked_for(receivers)?.view, &[]));
+        let loading = Loading {
+            replica,
+            notices: node.writes().notices(),
+            requester: &requester,
+            request: &request,
+            replaced: None,
+            route: self.route(),
+            run: None,
+            erased: replica.erased_keys().await?,
+            progress,
+            cancellation,
+        };
+
+        let (mut measured, mut stopped) = (Vec::new(), None);
+        for (receiver, sources) in receivers.iter().zip(&of_receivers) {
+            // The rules of the view hold the same rows as in the load.
+            let Some(sources) = sources else { continue };
+            stopped = self.judged_for(receiver, unique).or(stopped);
+            let (read, known) = loading.missing(receiver, sources).await?;
+            let sender = loading.sender(&receiver.view, &read, &known);
+            replica.commands.check_space()?;
+            let (lease, segments) =
+                loading.write_dated(receiver, sources, &read, false, sender, &mut stopped).await?;
+            if segments.own.is_empty() {
+                continue;
+            }
+
+            let up_to = replica.commands.read_present(Freshness::default()).await?;
+            let view = widest_version(replica.meta().catalog(), &receiver.view);
+            let (replica, progress, cancellation) = (replica.clone(), progress.clone(), cancellation.clone());
+            let measuring = tokio::task::spawn_blocking(move || {
+                let load = PendingLoad {
+                    replica: &replica,
+                    view: &view,
+                    segments: &segments.own,
+                    stored_rows_stay: true,
+                    up_to,
+                    cancellation: &cancellation,
+                };
+                let on_keys = |done| {
+                    progress(Progress { phase: "measuring drift", done, total: None, unit: "rows", rows: 0 })
+                };
+                let drift = drift::measure(&load, only_staying_keys, on_keys);
+                drop(lease);
+                drift.map(|drift| (view, drift))
+            });
+            measured.push(measuring.await??);
+        }
+        Ok(measured)
+    }
+}
