@@ -72,7 +72,7 @@ from .features import Features
 from .files import FileOptions
 from .leaks import LeakFinding, LeakReport
 from .lineage import Diff, Lineage
-from .loads import IngestPlan, LiveModel, Load
+from .loads import IngestPlan, LiveModel, Load, PlannedDrift
 from .models import Model
 from .plan import Plan
 from .predictions import PredictionLog
@@ -146,6 +146,7 @@ __all__ = [
     "Percentile",
     "PermissionDeniedError",
     "Plan",
+    "PlannedDrift",
     "PossiblyAffected",
     "PredictionLog",
     "Preview",

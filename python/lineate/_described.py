@@ -171,7 +171,7 @@ def _schedule(found: Any) -> datetime.timedelta | dict[str, Any] | None:
 
 
 def _source(found: Any) -> dict[str, Any]:
-    names = filter(found.HasField, ("files", "topic", "format", "table", "cursor", "delta", "changes"))
+    names = filter(found.HasField, ("files", "topic", "format", "table", "cursor", "delta", "changes", "max_drift"))
     source = {name: getattr(found, name) for name in ("connection", *names)}
     times = {"every": found.every_us, "settle": found.settle_us, "compare": found.compare_us}
     source |= {name: _duration(us) for name, us in times.items() if found.HasField(f"{name}_us")}

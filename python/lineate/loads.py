@@ -63,6 +63,20 @@ class LiveModel:
 
 
 @dataclass(frozen=True)
+class PlannedDrift:
+    """How far a load would move the current values of a whole view, as the `max_drift` of a mirror measures it."""
+
+    keys: int
+    """How many keys have a current row."""
+    deleted_keys: int
+    """How many of them would lose it."""
+    distance: Mapping[str, float]
+    """For each feature, how far its values would move, from 0 to 1. Times and nested values are left out."""
+    missing: Mapping[str, float]
+    """For each feature but times, the difference in the share of missing values."""
+
+
+@dataclass(frozen=True)
 class IngestPlan:
     """What a load would do now. Current values are those that a lookup returns; a missing one counts as null."""
 
@@ -86,12 +100,17 @@ class IngestPlan:
     """With `replace="all"`, how many other entities would lose their current row. Their values count as changed."""
     withdrawal: Withdrawal | None = None
     """The loads that `replace="all"` would withdraw, and what they have reached."""
+    drift: PlannedDrift | None = None
+    """How far the whole view would move. A view of events has none."""
 
 
 def _plan_of(message: Any) -> IngestPlan:
     def of(view: Any, **rest: Any) -> IngestPlan:
         entities = (view.entities, view.changed_entities, view.new_entities)
         changed = dict(sorted(view.changed_values.items()))
+        if view.HasField("drift"):
+            shares = (dict(sorted(of_features.items())) for of_features in (view.drift.distance, view.drift.missing))
+            rest["drift"] = PlannedDrift(view.drift.keys, view.drift.deleted_keys, *shares)
         return IngestPlan(view.view, view.rows, *entities, changed, removed_entities=view.removed_entities, **rest)
 
     models = tuple(LiveModel(live.model, tuple(live.aliases), tuple(live.views)) for live in message.live_models)

@@ -663,7 +663,8 @@ class Store:
         """Lets a paused or stopped source go on at its position.
 
         With `accept_gap`, it goes on although rows are lost or read again, and this returns which. That needs the role
-        `operate`, and is recorded in the ledger. If the source runs, its missing fields become optional.
+        `operate`, and is recorded in the ledger. If the source runs, its missing fields become optional. After a stop for
+        `max_drift`, the next reading may drift as far as the status has shown.
         """
         if not isinstance(accept_gap, bool):
             raise unexpected(accept_gap, "True or False for `accept_gap`")

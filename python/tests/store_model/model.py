@@ -351,6 +351,18 @@ class Consumer:
     training_sets: list[TrainingSet] = field(default_factory=list)
 
 
+@dataclass
+class Accounts:
+    """The mirror with `max_drift`."""
+
+    served: dict[int, dict] = field(default_factory=dict)
+    shown: dict[str, float] = field(default_factory=dict)
+    """The statistics for which it has stopped."""
+    accepted: dict[str, float] = field(default_factory=dict)
+    has_live_model: bool = False
+    is_paused: bool = False
+
+
 class Model:
     """A whole store. A copy of it is a backup."""
 
@@ -373,6 +385,7 @@ class Model:
         self.consumer = Consumer()
         self.tiers: dict[int, tuple[str, list[Row]]] = {}
         """The record and the rows of each write to the table without times, by its operation."""
+        self.accounts: Accounts | None = None
         self.test_sets_of_gates: list[str] = []
         self.readings: list[Reading] = []
         self.predictions: list[Prediction] = []

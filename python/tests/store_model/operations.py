@@ -582,6 +582,8 @@ class Restore:
             restored.requests, restored.kept_out_until = session.model.requests, session.model.kept_out_until
             if restored.watch:
                 restored.watch.is_paused = True
+            if restored.accounts:
+                restored.accounts.is_paused = not restored.accounts.shown
             session.model, session.backup = restored, None
             session.stop()
             session.start()

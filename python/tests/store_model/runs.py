@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import ageing, comparisons, leaks, mirrors, shares, timeless, topics
+from . import ageing, comparisons, drift, leaks, mirrors, shares, timeless, topics
 from .ageing import OF_AGEING, OF_TIMERS
 from .all_loads import ReplaceAll  # noqa: F401 (a seed must draw the same, whichever tests are imported)
 from .backfills import FillEvents
@@ -219,7 +219,7 @@ def _draw(session: Session, seed: int, random: Random, of_source: Random, steps:
     apart = BEFORE_COMPARING + AFTER_COMPARING + AT_THE_END + OF_SOURCES + OF_PREDICTIONS + OF_PARTS + AFTER_PARTS
     apart += (Correct, FillEvents, MeasureSkew, MigrateEvents, UpgradeStore, *OF_MIRRORS, *OF_REPLAYS, *OF_AGEING)
     apart += OF_TIMERS + OF_TOPICS + OF_DECISIONS + OF_PAST + shares.OF_SHARES + timeless.OF_TIMELESS
-    apart += leaks.OF_LEAKS
+    apart += leaks.OF_LEAKS + drift.OF_DRIFT
     kinds = [kind for kind in OPERATIONS.values() if kind not in apart]
     weights = [kind.weight * random.choice([1, 1, 3]) for kind in kinds]
     longest_step = random.choice([1, 3, 6, 6])

@@ -44,6 +44,8 @@ class Setup:
     """Whether a second project reads shared features."""
     has_timeless: bool = False
     """Whether the operations on a table without times are drawn."""
+    has_drift: bool = False
+    """Whether the server has a connection for the mirror with `max_drift`."""
     has_tiny_parts: bool = False
     """Whether keys with three events count as large, so that lookups answer their windows from parts of two events."""
 
@@ -60,6 +62,9 @@ class Session:
         self.lake = directory / "lake"
         self.files: dict[str, WatchedFile] = {}
         """What is in `lake`. A restore does not change that."""
+        self.exports = directory / "exports"
+        self.exported_accounts: dict[int, dict] = {}
+        """What is in `exports`."""
         self.changes: list[Change] = []
         """What is in the topic. A restore does not change that either."""
         self.producer = confluent_kafka.Producer(MOCK_BROKER) if is_topic(setup.source) else None
@@ -83,8 +88,12 @@ class Session:
         variables["LINEATE_CACHE_BYTES"] = self.setup.cache_bytes
         if self.setup.has_tiny_parts:
             variables["LINEATE_TEST_TINY_PARTS"] = "1"
-        if self.setup.source:
-            (self.directory / "server.yaml").write_text(json.dumps({"connections": [self._prepare_connection()]}))
+        connections = [self._prepare_connection()] if self.setup.source else []
+        if self.setup.has_drift:
+            self.exports.mkdir(exist_ok=True)
+            connections.append({"name": "exports", "projects": ["bank"], "url": self.exports.as_uri()})
+        if connections:
+            (self.directory / "server.yaml").write_text(json.dumps({"connections": connections}))
             variables["LINEATE_CONFIG"] = "server.yaml"
         server = serving(self.directory, self.data_dir, **variables)
         self.server = self._running.enter_context(server)

@@ -651,6 +651,36 @@ fn check_remarks_of_level_18(fixture: &Fixture, project: &str, target: &str) {
     assert!(recall.stdout.contains("send that correction again"), "{target}: {}", recall.stdout);
 }
 
+#[test]
+fn store_and_backup_of_level_19_keep_their_shown_and_accepted_drift() {
+    let fixture = Fixture::named("level-19");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    let projects = ["first_stopped", "first_accepted", "second_stopped", "second_accepted"];
+    let url = format!("file://{}", fixture.path("lake").display());
+    let settings = json!({"connections": [{"name": "lake", "projects": projects, "url": url}]});
+    fs::write(fixture.path("server.yaml"), settings.to_string()).expect("writes");
+    for directory in ["store", "restored"] {
+        let options = ["--data-dir", directory, "--listen", "127.0.0.1:0", "--config", "server.yaml"];
+        let server = serve_with(fixture.place.path(), &options);
+        let target = format!("--addr {}", server.address);
+        fixture.check_answers("store", &target);
+
+        // The first projects are in the checkpoint, and the second ones in the log. Each goes on with an acceptance of what was shown.
+        for project in projects {
+            let flags = if project.ends_with("stopped") { " --accept-gap --yes" } else { "" };
+            let resumed = fixture.json(&target, &format!("source resume {project}/accounts{flags}"));
+            assert_eq!(resumed.to_string().contains("60 % of the keys"), !flags.is_empty(), "{resumed}");
+        }
+        for project in projects {
+            fixture.json(&target, &format!("source wait {project}/accounts --timeout 2m"));
+            let found = fixture.json(&target, &format!("get {project}/churn --entity id=1"));
+            assert_eq!(found["entities"][0]["features"]["accounts__amount"]["value"], 200);
+        }
+        assert_eq!(fixture.json(&target, "verify")["verified"], true);
+        server.process.stop().expect("stops");
+    }
+}
+
 /// The amounts of customer 1 were changed from 100 to 70 in June 2024. Writes the first rows again, which also moves the order back.
 fn check_reverts_of_level_18(fixture: &Fixture, target: &str) {
     let row = json!({"id": 1, "at": "2024-01-01T00:00:00Z", "known": "2024-01-01T01:00:00Z", "number": 1, "amount": 100});

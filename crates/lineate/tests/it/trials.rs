@@ -51,7 +51,8 @@ fn a_trial_load_is_planned_and_names_the_model_in_production() {
     let records = place.json("ledger checkpoint")["size"].take();
     let plan = place.json("ingest v@v2 b.csv --plan");
     let view = json!({"view": "v@v2", "rows": 6, "skipped_files": 0, "entities": 6, "changed_entities": 3, "new_entities": 1,
-        "removed_entities": 0, "changed_values": {"x": 3, "y": 1}});
+        "removed_entities": 0, "changed_values": {"x": 3, "y": 1}, "drift": plan["views"][0]["drift"]});
+    assert_eq!((&view["drift"]["keys"], &view["drift"]["deleted_keys"]), (&json!(4), &json!(1)));
     let live = json!([{"model": "p/m@v1", "aliases": ["production"], "views": ["v@v1"]}]);
     assert_eq!((&plan["views"], &plan["live_models"]), (&json!([view]), &live));
     assert_eq!(place.json("ledger checkpoint")["size"], records);

@@ -96,7 +96,7 @@ pub struct LoadFile {
 }
 
 /// What a load would do to a view version, and to those that share its rows. Current values are those that a lookup returns now.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PlannedLoad {
     /// The view version.
@@ -125,7 +125,7 @@ pub struct PlannedLoad {
 }
 
 /// How far a load would move the current values of a whole view. Internal.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ValueDrift {
     /// The keys that are compared.
     pub keys: u64,
@@ -137,15 +137,16 @@ pub struct ValueDrift {
     pub served_event_times: Option<lineate_segment::segment::TimeRange>,
 }
 
-/// How far a load would move the current values of a feature. A statistic is `None` if one side lacks what it needs. Internal.
-#[derive(Debug, Clone, PartialEq)]
+/// How far a load would move the current values of a feature, in millionths. A statistic is `None` if one side lacks what it needs.
+/// Internal.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureDrift {
     /// The feature.
     pub name: Name,
     /// The distance of its values, as a monitor measures it.
-    pub distance: Option<f64>,
+    pub distance: Option<u32>,
     /// The difference in the share of missing values.
-    pub missing: Option<f64>,
+    pub missing: Option<u32>,
 }
 
 /// How features were set in rows that a view has.

@@ -296,11 +296,11 @@ fn planned_message(planned: PlannedLoad) -> ingest_plan::View {
 }
 
 fn drift_message(drift: ValueDrift) -> ingest_plan::Drift {
-    let of_features = |statistic: fn(&FeatureDrift) -> Option<f64>| {
+    let of_features = |statistic: fn(&FeatureDrift) -> Option<u32>| {
         drift
             .features
             .iter()
-            .filter_map(|feature| Some((feature.name.to_string(), statistic(feature)?)))
+            .filter_map(|feature| Some((feature.name.to_string(), f64::from(statistic(feature)?) / 1e6)))
             .collect()
     };
     ingest_plan::Drift {

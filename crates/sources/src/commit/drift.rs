@@ -166,8 +166,7 @@ pub(crate) fn resumption(stored: &StoredSource, accepts: bool) -> Option<(Source
 fn find_excesses(node: &Node, measured: &[(ViewDefinition, ValueDrift)], limit: u32) -> Excesses {
     let live: Vec<ModelState> =
         node.meta().read().models().filter(|model| !model.aliases.is_empty()).cloned().collect();
-    let above_limit =
-        |value: Option<f64>| value.map(|value| (value * 1e6).round() as u32).filter(|value| *value > limit);
+    let above_limit = |value: Option<u32>| value.filter(|value| *value > limit);
     let mut excesses = Excesses::new();
     let mut note = |statistic: DriftStatistic, value: u32, effect: String, models: BTreeSet<String>| {
         let excess = excesses.entry(statistic).or_default();

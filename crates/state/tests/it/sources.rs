@@ -6,8 +6,8 @@ use lineate_state::{
     Refusal, RunNumber,
     catalog::{CheckedExpression, ExpressionEngine, Revising},
     command::{
-        Command, Define, FieldPresence, KnownFile, Reply, RunKey, Seal, SeenFields, SourceMode,
-        SourcePosition, SourceStep, StreamedFrom, Write,
+        Command, Define, DriftState, DriftStatistic, FieldPresence, KnownFile, Reply, RunKey, Seal,
+        SeenFields, SourceMode, SourcePosition, SourceStep, StreamedFrom, Write,
     },
     level::{Level, RaiseLevel},
     meta::{StoredSource, begin_new_log},
@@ -69,6 +69,41 @@ fn rows(host: &Host) -> usize {
 #[test]
 fn sources_need_level_10() {
     assert!(refusal(define(&mut Host::new(), topic("t")).expect("plans")).to_string().contains("level"));
+}
+
+#[test]
+fn max_drift_needs_level_19_and_its_state_has_golden_bytes_and_survives_a_restart() {
+    let mirror = |plan: &str| {
+        let source = json!({"connection": "lake", "delta": "t", "changes": "mirror", "where": {"plan": plan}, "max_drift": 0.3});
+        json!({"source": source})
+    };
+    let mut host = Host::new();
+    let mut define_at = |level: Level| {
+        host.apply(Command::RaiseLevel(RaiseLevel {
+            level,
+            release: "test".into(),
+            nodes: [(1, level)].into(),
+        }));
+        define(&mut host, mirror("pro")).expect("plans")
+    };
+    assert!(refusal(define_at(Level::KEPT_PAST)).to_string().contains("level 19"));
+    assert_eq!(define_at(Level::DRIFT), Reply::Done);
+    assert!(hex::encode(lineate_state::codec::encode(&stored(&host).source)).ends_with("f61a000493e0"));
+
+    let drift = DriftState {
+        has_new_conditions: false,
+        shown: [(DriftStatistic::DeletedKeys, 600_000)].into(),
+        accepted: [(DriftStatistic::Distance(name("x")), 1), (DriftStatistic::Missing(name("x")), 2)].into(),
+    };
+    let step = SourceStep { drift: Some(drift.clone()), ..SourceStep::default() };
+    assert_eq!(
+        hex::encode(lineate_state::codec::encode(&step)),
+        "8af6f6f6f680f6f6f6f683f4a18200801a000927c0a2820181617801820281617802"
+    );
+    assert_eq!(host.apply(step.command(ViewId(1), None)), Reply::Done);
+    assert_eq!(define(&mut host, mirror("free")), Ok(Reply::Done));
+    host.restart();
+    assert_eq!(stored(&host).drift, Some(DriftState { has_new_conditions: true, ..drift }));
 }
 
 #[test]

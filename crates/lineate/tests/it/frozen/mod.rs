@@ -40,12 +40,15 @@ mod level_17;
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "frozen")]
 mod level_18;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, reason = "frozen")]
+mod level_19;
 
 use lineate_server::Release;
 use lineate_types::Hash;
 
 /// The level, the source and its hash.
-const PROGRAMS: [(u32, &str, &str); 13] = [
+const PROGRAMS: [(u32, &str, &str); 14] = [
     (6, include_str!("level_6.rs"), "27476f4a08e2f63440b2d58edfc09a9a95bafa900ddf21532228522bdcb2f540"),
     (7, include_str!("level_7.rs"), "d61192ed87ddebb8189dc5885a587bb909e2a3f39b7b315239a5b1a7cd86f085"),
     (8, include_str!("level_8.rs"), "d57e82ecd480ac0d625d9d800aa8e7a4a38f66790e1ea655012cfdb3c6de18ca"),
@@ -59,6 +62,7 @@ const PROGRAMS: [(u32, &str, &str); 13] = [
     (16, include_str!("level_16.rs"), "9a5d6c445f3fe484c7982bffbc187203766f98d7c529546db9c4ed0940b20c36"),
     (17, include_str!("level_17.rs"), "a136c766a8b365098ab2c6ce89b8297f7b1d3157cea605ddc1f3e9b7300d76fd"),
     (18, include_str!("level_18.rs"), "511b0a78f8e2782b6c68fb227c76bb638f2420a2b9fde77a3542690a1622582d"),
+    (19, include_str!("level_19.rs"), "542d1b307da8b563372d478486c4be504bdd3521c0f8d48184c5a3d843ab10e2"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,6 +141,12 @@ async fn the_program_of_level_17_works() {
 async fn the_program_of_level_18_works() {
     let directory = tempfile::tempdir().expect("a directory");
     Box::pin(level_18::main(directory.path())).await.expect("works");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_level_19_works() {
+    let directory = tempfile::tempdir().expect("a directory");
+    Box::pin(level_19::main(directory.path())).await.expect("works");
 }
 
 #[test]

@@ -119,6 +119,7 @@ impl Population<'_> {
 
         for FeatureCounts { name, bins, before, after, .. } in features {
             let Drift { distance, missing, .. } = Drift::watched(&bins, &before, &after);
+            let [distance, missing] = [distance, missing].map(|share| share.map(in_millionths));
             drift.features.push(FeatureDrift { name: name.clone(), distance, missing });
         }
         Ok(drift)
@@ -196,9 +197,9 @@ impl Sample {
 }
 
 impl ValueDrift {
-    /// The share of the keys that would be deleted.
-    pub fn deleted_share(&self) -> f64 {
-        self.deleted_keys as f64 / self.keys.max(1) as f64
+    /// The share of the keys that would be deleted, in millionths.
+    pub fn deleted_share(&self) -> u32 {
+        in_millionths(self.deleted_keys as f64 / self.keys.max(1) as f64)
     }
 
     /// Takes each statistic of another measurement of the same load if it is greater.
@@ -206,10 +207,12 @@ impl ValueDrift {
         if other.deleted_share() > self.deleted_share() || self.keys == 0 {
             (self.keys, self.deleted_keys) = (other.keys, other.deleted_keys);
         }
-        let greater = |one: Option<f64>, other: Option<f64>| one.into_iter().chain(other).reduce(f64::max);
         for (own, other) in self.features.iter_mut().zip(other.features) {
-            (own.distance, own.missing) =
-                (greater(own.distance, other.distance), greater(own.missing, other.missing));
+            (own.distance, own.missing) = (own.distance.max(other.distance), own.missing.max(other.missing));
         }
     }
+}
+
+fn in_millionths(share: f64) -> u32 {
+    (share * 1e6).round() as u32
 }
