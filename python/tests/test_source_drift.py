@@ -35,15 +35,20 @@ class Shop:
         self.lake, self.database, self.store, self.program = directory / "lake", directory / "dwh.db", store, program
 
     def export(self, name, rows, file="all"):
+        """Returns the source of the folder."""
         (self.lake / name).mkdir(exist_ok=True)
         pq.write_table(pa.Table.from_pylist(rows), self.lake / "part")
         (self.lake / "part").replace(self.lake / name / f"{file}.parquet")
+        return {"connection": "lake", "files": f"{name}/*.parquet", "changes": "mirror"}
 
-    def mirror(self, name, rows, features=SPEND, *, is_read=True, source=None, **view):
-        """A mirror of a folder that has read some rows. With `is_read`, a live model reads all its features."""
-        self.export(name, rows)
-        files = {"connection": "lake", "files": f"{name}/*.parquet", "changes": "mirror"}
-        followed = Followed(self.store, name, (source or files) | {"max_drift": 0.3}, features, **view)
+    def overwrite(self, name, rows):
+        """Returns the source of the Delta table."""
+        deltalake.write_deltalake(self.lake / name, pa.Table.from_pylist(rows), mode="overwrite")
+        return {"connection": "lake", "delta": name, "changes": "mirror"}
+
+    def mirror(self, name, source, features=SPEND, *, is_read=True, **view):
+        """A mirror that has read its source. With `is_read`, a live model reads all its features."""
+        followed = Followed(self.store, name, source | {"max_drift": 0.3}, features, **view)
         followed.wait()
         if is_read:
             self.promote(name, name)
@@ -83,7 +88,7 @@ def shop(tmp_path_factory, alerts):
 
 
 def test_a_broken_export_stops_its_source_sends_an_alert_and_changes_no_lookup(shop, alerts):
-    view = shop.mirror("broken", accounts(range(5000)), ttl="3d", **BY_SOURCE)
+    view = shop.mirror("broken", shop.export("broken", accounts(range(5000))), ttl="3d", **BY_SOURCE)
     (first_reading,) = {row["at"] for row in shop.store.history("broken").to_arrow().to_pylist()}
     shop.export("broken", accounts(range(2000), factor=100))
 
@@ -119,24 +124,21 @@ def test_thirty_nights_with_ordinary_changes_pass(shop):
 
     for key in range(400):
         change(key)
-    view = shop.mirror("nightly", of_night(0), features, **BY_SOURCE)
-    view.source["every"] = "1s"
-    view.define(features)
+    view = shop.mirror("nightly", shop.overwrite("nightly", of_night(0)), features, **BY_SOURCE)
     for night in range(1, 31):
         for key in chance.sample(sorted(rows), 12):
             change(key)
         for key in chance.sample(sorted(rows), 4):
             del rows[key]
             change(max(rows) + 1)
-        shop.export("nightly", of_night(night))
+        shop.overwrite("nightly", of_night(night))
         assert view.wait().state == "following"
     assert shop.served("nightly", list(rows)) == [row["spend"] for row in rows.values()]
-    shop.store.pause_source("nightly")
 
 
 def test_an_added_file_is_measured_and_rows_count_before_their_delay_has_passed(shop):
     today = NOW - timedelta(hours=1)
-    view = shop.mirror("daily", accounts(range(200), at=today - 2 * DAY), created_time="at + 1d")
+    view = shop.mirror("daily", shop.export("daily", accounts(range(200), at=today - 2 * DAY)), created_time="at + 1d")
     shop.export("daily", accounts(range(200), at=today - DAY), file="day1")
     view.wait()
     shop.export("daily", accounts(range(200), factor=100, at=today), file="day2")
@@ -147,7 +149,7 @@ def test_an_added_file_is_measured_and_rows_count_before_their_delay_has_passed(
 
 
 def test_expired_keys_may_go_but_expired_values_are_still_compared(shop):
-    view = shop.mirror("expiring", accounts(range(600), at=NOW - 3 * DAY), ttl="2d")
+    view = shop.mirror("expiring", shop.export("expiring", accounts(range(600), at=NOW - 3 * DAY)), ttl="2d")
     shop.export("expiring", accounts(range(200), factor=100, at=NOW))
     error = view.error("stopped")
     assert "`spend` would move" in error and "delete" not in error and "the served values have expired" in error
@@ -158,8 +160,8 @@ def test_expired_keys_may_go_but_expired_values_are_still_compared(shop):
 
 
 def test_people_who_are_erased_or_wait_for_it_do_not_count(shop):
-    first = 10_000
-    view = shop.mirror("erased", accounts(range(first, first + 500)), **BY_SOURCE)
+    first = 100_000
+    view = shop.mirror("erased", shop.export("erased", accounts(range(first, first + 500))), **BY_SOURCE)
     for keys, flags in [(range(200, 260), []), (range(260, 500), ["--within", "28d"])]:
         entities = [f"--entity=thing={first + key}" for key in keys]
         shop.program.json("erase", *entities, "--order", "request", "--yes", *flags)
@@ -168,26 +170,22 @@ def test_people_who_are_erased_or_wait_for_it_do_not_count(shop):
 
 
 def test_a_changed_where_may_drop_keys_but_not_change_the_others(shop):
-    def write(rows):
-        deltalake.write_deltalake(shop.lake / "plans", pa.Table.from_pylist(rows), mode="overwrite")
-
     def table(factor):
         return accounts(range(200), factor, plan="pro") + accounts(range(200, 800), 1000, plan="free")
 
-    write(table(1))
-    source = {"connection": "lake", "delta": "plans", "changes": "mirror"}
-    view = shop.mirror("filtered", accounts([0]), source=source, **BY_SOURCE)
+    view = shop.mirror("filtered", shop.overwrite("filtered", table(1)), **BY_SOURCE)
     with view.paused():
-        write(table(100))
+        shop.overwrite("filtered", table(100))
         view.source["where"] = {"plan": "pro"}
         view.define(SPEND)
     error = view.error("stopped")
     assert "`spend` would move" in error and "delete" not in error
 
-    write(table(1))
+    shop.overwrite("filtered", table(1))
     shop.store.resume_source("filtered")
     assert view.values("spend", [0, 799]) == [1.5, None]
-    write(accounts(range(40), plan="pro"))
+    assert 150.0 not in shop.store.history("filtered").to_arrow()["spend"].to_pylist()
+    shop.overwrite("filtered", accounts(range(40), plan="pro"))
     assert "it would delete 160 of 200 keys" in view.error("stopped")
 
 
@@ -196,7 +194,7 @@ def test_a_warehouse_stops_for_a_feature_that_a_model_reads_under_an_earlier_nam
         database.execute("CREATE TABLE balances (id INTEGER, spend REAL)")
         database.executemany("INSERT INTO balances VALUES (:id, :spend)", accounts(range(200)))
         source = {"connection": "dwh", "table": "main.balances"}
-        view = shop.mirror("balances", accounts([0]), is_read=False, source=source, **BY_SOURCE)
+        view = shop.mirror("balances", source, is_read=False, **BY_SOURCE)
         service = {"name": "scored", "features": ["balances.spend"]}
         shop.store.apply(json.dumps({"project": "shop", "services": [service]}))
         shop.promote("score", "scored")
@@ -209,7 +207,7 @@ def test_a_warehouse_stops_for_a_feature_that_a_model_reads_under_an_earlier_nam
 
 def test_rows_that_a_rule_holds_do_not_count(shop):
     rule = {"name": "plausible", "check": "spend < 100", "else": "hold"}
-    view = shop.mirror("ruled", accounts(range(200)), rules=[rule], **BY_SOURCE)
+    view = shop.mirror("ruled", shop.export("ruled", accounts(range(200))), rules=[rule], **BY_SOURCE)
     shop.export("ruled", accounts(range(200), factor=100))
     assert view.values("spend", [0]) == [1.5]
 

@@ -60,7 +60,9 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             position = position.next_pass();
         }
         let round = Round::begin(request, &table, &latest, sink)?;
-        if let Some(last) = position.version.filter(|last| *last < latest.version()) {
+        // After a stop for drift, a later version may have repaired the broken one, which must not be served meanwhile.
+        let skips_versions = position.reread && request.source.max_drift.is_some();
+        if let Some(last) = position.version.filter(|last| *last < latest.version() && !skips_versions) {
             round.review_hidden_rows(&mut position, sink)?;
             round.read_versions(last + 1, &mut position, reached.take(), sink)?;
         }

@@ -17,10 +17,12 @@ use lineate_node::{
 use lineate_replica::Cancellation;
 use lineate_state::{
     Refusal,
-    command::{DriftState, DriftStatistic, SourceMode, SourceStep},
+    catalog::sources,
+    command::{DriftState, DriftStatistic, SourceMode, SourcePosition, SourceStep},
     meta::{ModelState, StoredSource},
 };
 use lineate_types::{Name, TimestampUs, ViewDefinition};
+use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
 use super::SourceWriter;
@@ -87,11 +89,23 @@ impl SourceWriter<'_> {
         let stop = SourceStep {
             mode: Some(SourceMode::Stopped(why)),
             drift: Some(DriftState { has_new_conditions, shown, accepted: BTreeMap::new() }),
+            position: self.position_after_stop(),
             complete_until: step.complete_until,
             ..SourceStep::default()
         };
         self.step(stop).await?;
         Err(Refusal::PositionChanged.into())
+    }
+
+    /// A Delta mirror would go on at the broken version, so its position says to compare the latest one instead.
+    fn position_after_stop(&self) -> Option<SourcePosition> {
+        let StoredSource { project, source, .. } = &self.stored;
+        let is_delta = matches!(source.origin, sources::Origin::Delta { .. });
+        let position =
+            self.node.meta().read().source(project, &source.view)?.position.clone().filter(|_| is_delta)?;
+        let mut fields: Map<String, Value> = serde_json::from_str(&position.state).ok()?;
+        fields.insert("reread".to_owned(), Value::Bool(true));
+        Some(SourcePosition { state: Value::Object(fields).to_string(), ..position })
     }
 
     /// Leaves out the versions that have too few keys.
@@ -127,7 +141,9 @@ impl SourceWriter<'_> {
                 );
             }
         }
-        let in_seconds = |time: &TimestampUs| TimestampUs(time.0 - time.0.rem_euclid(1_000_000));
+        let in_seconds = |time: &TimestampUs| {
+            TimestampUs(time.0 - time.0.rem_euclid(1_000_000)).to_string().replace(".000000Z", "Z")
+        };
         match ends.iter().min().map(|first_version| first_version.each_ref().map(in_seconds)) {
             None if has_served_rows => "the served values do not expire".to_owned(),
             None => "the served values have expired".to_owned(),
