@@ -109,24 +109,32 @@ impl<'a> TreeReader<'a> {
         room: Room,
     ) -> Result<Vec<KeyRef<'k>>> {
         let (mut unfit, mut small, mut small_rows) = (Vec::new(), Vec::new(), 0);
-        // A table that lacks keys only takes those that it has.
+        let mut wanted = Vec::with_capacity(keys.len());
         for of_key in keys {
             let Some(key) = key_of(of_key) else { continue };
-            let (hash, rows) = (self.online.hot().hash(key.bytes), count_rows(of_key));
-            let (is_taken, had_large_tree) = {
-                let trees = self.table.read();
-                (trees.takes(key.bytes, hash, origin), trees.is_awaited(key.bytes, hash))
-            };
-            if !is_taken {
+            let hash = self.online.hot().hash(key.bytes);
+            // A table that lacks keys only takes those that it has.
+            if !self.table.read().takes(key.bytes, hash, origin) {
                 continue;
             }
-            if room == Room::ForMiss && !had_large_tree && !self.is_admitted(of_key)? {
+            if room == Room::ForMiss
+                && !self.table.read().is_large(key.bytes, hash)
+                && !self.is_admitted(of_key)?
+            {
                 unfit.push(key);
                 continue;
             }
-            if matches!(origin, Origin::Read(_)) && rows > self.table.shape.part_sizes().large_key {
+            // Before any key is read, so that the lookups of all large ones wait.
+            if matches!(origin, Origin::Read(_))
+                && count_rows(of_key) > self.table.shape.part_sizes().large_key
+            {
                 self.table.write().note_large(key.bytes, hash);
             }
+            wanted.push(of_key);
+        }
+
+        for of_key in wanted {
+            let rows = count_rows(of_key);
             if rows > self.at_once {
                 unfit.extend(self.read_large(of_key, origin)?);
                 continue;

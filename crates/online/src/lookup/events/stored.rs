@@ -58,9 +58,7 @@ impl Online {
             for (keys, found) in distinct.chunks(KEPT_AT_ONCE).zip(found.chunks_mut(KEPT_AT_ONCE)) {
                 self.keep_trees(table, keys, &(moment.at..=moment.at))?;
                 for (key, row) in keys.iter().zip(found) {
-                    let hash = self.hot().hash(key.bytes);
-                    table.await_reader(key.bytes, hash, deadline);
-                    *row = table.find(key.bytes, hash, moment.at, None);
+                    *row = self.find_once_read(table, *key, moment.at, deadline)?;
                 }
             }
         }
@@ -84,6 +82,30 @@ impl Online {
             row.cloned().map(Some).ok_or_else(|| Error::Internal("a key that was read has no result".into()))
         };
         wanted.iter().map(row).collect()
+    }
+
+    /// Answers from the tree of a key, after waiting for its reader. If a change or a late row has overtaken that reader, one of the
+    /// waiting lookups mends the tree, and the others wait again.
+    fn find_once_read(
+        &self,
+        table: &EventTable,
+        key: KeyRef<'_>,
+        at: TimestampUs,
+        deadline: Instant,
+    ) -> Result<Option<PackedRow>> {
+        let hash = self.hot().hash(key.bytes);
+        loop {
+            let has_waited = table.await_reader(key.bytes, hash, deadline);
+            let row = table.find(key.bytes, hash, at, None);
+            if row.is_some()
+                || !has_waited
+                || !table.read().is_large(key.bytes, hash)
+                || Instant::now() >= deadline
+            {
+                return Ok(row);
+            }
+            self.keep_trees(table, &[key], &(at..=at))?;
+        }
     }
 
     /// Gives distinct keys in ascending order trees that answer some upcoming lookups, as far as they fit.
@@ -126,7 +148,7 @@ impl Online {
     ) -> Result<()> {
         let hash = |key: &KeyRef<'_>| self.hot().hash(key.bytes);
         let (large, small): (Vec<KeyRef<'_>>, Vec<KeyRef<'_>>) =
-            keys.iter().partition(|key| table.read().is_costly(key.bytes, hash(key)));
+            keys.iter().partition(|key| table.read().is_large(key.bytes, hash(key)));
         let read = |keys: &[KeyRef<'_>]| {
             let reserved: Vec<_> =
                 keys.iter().filter_map(|key| Some((*key, reserve(key.bytes, hash(key))?))).collect();

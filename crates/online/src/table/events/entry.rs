@@ -19,8 +19,8 @@ pub(super) struct Entry {
     /// How many sweeps in a row have spared it, although it was not found.
     pub(super) spared: u8,
     pub(super) state: State,
-    /// Whether its events take so long to read that lookups wait for their reader, instead of each sweeping them.
-    pub(super) is_awaited: bool,
+    /// Whether its key is known to be large, although it has no tree that shows this.
+    pub(super) is_known_large: bool,
     /// The reservation with which its events were read; 0 if they were only offered, or read with all keys.
     pub(super) since: u64,
     pub(super) tree: EventTree,
@@ -45,7 +45,7 @@ impl Entry {
             is_used,
             spared: 0,
             state,
-            is_awaited: false,
+            is_known_large: false,
             since,
             tree: EventTree::default(),
         }
@@ -53,6 +53,7 @@ impl Entry {
 
     pub(super) fn make_stale(&mut self, budget: &mut Share) {
         let before = self.bytes();
+        self.is_known_large = self.is_large();
         self.state = State::Stale;
         let tree = std::mem::take(&mut self.tree);
         budget.resize(before, self.bytes());
@@ -71,6 +72,11 @@ impl Entry {
     /// Whether it takes long to read again. Others then make room for it, and eviction spares it for longer.
     pub(super) fn is_costly(&self) -> bool {
         self.tree.has_parts() || self.bytes() >= LARGE_BYTES
+    }
+
+    /// Whether its tree is costly, or will be once it is read. Lookups then wait for its reader, instead of each sweeping its events.
+    pub(super) fn is_large(&self) -> bool {
+        if self.state == State::Loaded { self.is_costly() } else { self.is_known_large }
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -231,12 +231,12 @@ impl EventTable {
             .lock()
     }
 
-    /// Waits while another thread reads the events of a large key, but not beyond a deadline. The caller must have no reservation.
-    pub(crate) fn await_reader(&self, key: &[u8], hash: u64, deadline: Instant) {
-        if self.read().is_awaited(key, hash) {
-            let (mutex, released) = &*self.released;
-            released.wait_while_until(&mut mutex.lock(), |()| self.read().is_awaited(key, hash), deadline);
-        }
+    /// Waits while another thread reads the events of a large key, but not beyond a deadline. Returns whether it has waited for the end
+    /// of a reading. The caller must have no reservation.
+    pub(crate) fn await_reader(&self, key: &[u8], hash: u64, deadline: Instant) -> bool {
+        let (mutex, released) = &*self.released;
+        let is_awaited = || self.read().is_awaited(key, hash);
+        is_awaited() && !released.wait_while_until(&mut mutex.lock(), |()| is_awaited(), deadline).timed_out()
     }
 
     /// Wakes the callers of [`Self::await_reader`], because reservations have ended.

@@ -298,10 +298,7 @@ impl EventTrees {
     pub(crate) fn reserve(&mut self, key: &[u8], hash: u64) -> Option<u64> {
         let is_wanted = self.coverage.has_begun() && self.coverage.ranges().has_key(key);
         let needs_reading = |entry: &Entry| match entry.state {
-            // The entries of a new table have only the events that were written since it began.
-            State::Loaded => {
-                (entry.is_costly() || self.coverage.is_new()) && self.coverage.doubts_entry(entry.since, key)
-            }
+            State::Loaded => self.may_be_large(entry) && self.coverage.doubts_entry(entry.since, key),
             State::Stale => true,
             State::Reading => false,
         };
@@ -335,27 +332,32 @@ impl EventTrees {
         let found = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash));
         let entry = found.filter(|entry| entry.since < change)?;
         let old = std::mem::replace(entry, Entry::new(key, hash, State::Reading, self.coverage.reserve()));
-        entry.is_awaited = old.is_costly();
+        entry.is_known_large = old.is_large();
         let bytes = old.bytes();
         self.budget.resize(bytes, entry.bytes());
         self.budget.free(old, bytes);
         Some(entry.since)
     }
 
-    /// Whether the tree of a key would take long to read again.
-    pub(crate) fn is_costly(&self, key: &[u8], hash: u64) -> bool {
-        self.entry(key, hash).is_some_and(Entry::is_costly)
+    /// Whether a key is known to take long to read.
+    pub(crate) fn is_large(&self, key: &[u8], hash: u64) -> bool {
+        self.entry(key, hash).is_some_and(Entry::is_large)
     }
 
-    /// Whether a thread reads the events of a key, and the key is known to be large.
+    /// Whether a thread reads the events of a key that is large. Until its range is merged, any key can be.
     pub(crate) fn is_awaited(&self, key: &[u8], hash: u64) -> bool {
-        self.entry(key, hash).is_some_and(|entry| entry.state == State::Reading && entry.is_awaited)
+        self.entry(key, hash).is_some_and(|entry| entry.state == State::Reading && self.may_be_large(entry))
+    }
+
+    /// Until the existing rows of its range are merged, an entry has only the events that were written since.
+    fn may_be_large(&self, entry: &Entry) -> bool {
+        entry.is_large() || !self.coverage.merged_ranges().has_key(&entry.key)
     }
 
     /// Notes that a key has turned out to be large while its events are read.
     pub(crate) fn note_large(&mut self, key: &[u8], hash: u64) {
         if let Some(entry) = shard_of(&mut self.shards, hash).find_mut(hash, |entry| entry.is_of(key, hash)) {
-            entry.is_awaited = true;
+            entry.is_known_large = true;
         }
     }
 
