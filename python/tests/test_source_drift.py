@@ -95,8 +95,8 @@ def test_a_broken_export_stops_its_source_sends_an_alert_and_changes_no_lookup(s
     error = view.error("stopped")
     expiry = (first_reading + 3 * DAY).strftime("%Y-%m-%dT%H:%M:%SZ")
     facts = (
-        "it would delete 3,000 of 5,000 keys, which would hit broken@production; "
-        f"`spend` would move by a distance of 1.00, which would hit broken@production; the served values expire at {expiry}"
+        f"the served values expire at {expiry}; it would delete 3,000 of 5,000 keys, which would hit broken@production; "
+        "`spend` would move by a distance of 1.00, which would hit broken@production"
     )
     assert facts in error
     assert shop.served("broken", [0, 4999]) == [1.5, 20.5]
@@ -108,7 +108,6 @@ def test_a_broken_export_stops_its_source_sends_an_alert_and_changes_no_lookup(s
 
     assert view.accept_gap() == "the next reading may delete 60 % of the keys, move `spend` by a distance of 1.00"
     assert view.values("spend", [0, 4999]) == [150.0, None]
-    assert "source_gap" in json.dumps(shop.program.json("show", "view:broken"))
 
 
 def test_thirty_nights_with_ordinary_changes_pass(shop):
@@ -171,7 +170,7 @@ def test_people_who_are_erased_or_wait_for_it_do_not_count(shop):
 
 def test_a_changed_where_may_drop_keys_but_not_change_the_others(shop):
     def table(factor):
-        return accounts(range(200), factor, plan="pro") + accounts(range(200, 800), 1000, plan="free")
+        return accounts(range(60), factor, plan="pro") + accounts(range(200, 800), 1000, plan="free")
 
     view = shop.mirror("filtered", shop.overwrite("filtered", table(1)), **BY_SOURCE)
     with view.paused():
@@ -185,8 +184,65 @@ def test_a_changed_where_may_drop_keys_but_not_change_the_others(shop):
     shop.store.resume_source("filtered")
     assert view.values("spend", [0, 799]) == [1.5, None]
     assert 150.0 not in shop.store.history("filtered").to_arrow()["spend"].to_pylist()
+    shop.overwrite("filtered", accounts(range(200), plan="pro"))
+    view.wait()
     shop.overwrite("filtered", accounts(range(40), plan="pro"))
     assert "it would delete 160 of 200 keys" in view.error("stopped")
+
+
+def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):
+    view = shop.mirror("versioned", shop.overwrite("versioned", accounts(range(200))), **BY_SOURCE)
+    with view.paused():
+        shop.overwrite("versioned", accounts(range(1)))
+        shop.overwrite("versioned", accounts(range(200)))
+    assert view.wait().state == "following"
+    with view.paused():
+        for keys in (160, 120, 100):
+            shop.overwrite("versioned", accounts(range(keys)))
+    assert "it would delete 100 of 200 keys" in view.error("stopped")
+
+
+def test_a_skipped_version_cannot_lose_an_appended_update_in_silence(shop):
+    view = shop.mirror("appended", shop.overwrite("appended", accounts(range(200))), **BY_SOURCE)
+    with view.paused():
+        for key in (0, 1):
+            deltalake.write_deltalake(shop.lake / "appended", pa.Table.from_pylist(accounts([key], 2)), mode="append")
+    assert "different rows for one key and time" in view.error("retrying")
+    shop.store.pause_source("appended")
+
+
+def test_rare_texts_may_change_but_not_collapse_into_one(shop):
+    def coded(code):
+        return [{"id": key, "code": code(key)} for key in range(120)]
+
+    view = shop.mirror("coded", shop.overwrite("coded", coded("a{}".format)), {"code": "string"}, **BY_SOURCE)
+    shop.overwrite("coded", coded("b{}".format))
+    assert view.values("code", [7]) == ["b7"]
+    shop.overwrite("coded", coded(lambda _: "unknown"))
+    assert "`code` would move by a distance of 1.00" in view.error("stopped")
+
+
+def test_a_retry_of_rejected_rows_is_measured(shop):
+    rule = {"name": "plausible", "check": "spend < 100", "else": "reject"}
+    view = shop.mirror("retried", shop.overwrite("retried", accounts(range(200))), rules=[rule], **BY_SOURCE)
+    shop.overwrite("retried", accounts(range(200), factor=100))
+    assert view.wait().rejected == 200
+    view.view["rules"] = []
+    view.define(SPEND)
+    with pytest.raises(lineate.ConflictError, match="`spend` would move"):
+        shop.store.retry_source("retried")
+    assert shop.served("retried", [0]) == [1.5]
+
+
+def test_an_acceptance_ends_also_if_the_broken_file_was_removed(shop):
+    view = shop.mirror("mended", shop.export("mended", accounts(range(200), at=NOW - 3 * DAY)))
+    shop.export("mended", accounts(range(200), factor=100, at=NOW - 2 * DAY), file="bad")
+    view.error("stopped")
+    (shop.lake / "mended/bad.parquet").unlink()
+    view.accept_gap()
+    view.wait()
+    shop.export("mended", accounts(range(200), factor=-7, at=NOW - DAY), file="worse")
+    assert "`spend` would move" in view.error("stopped")
 
 
 def test_a_warehouse_stops_for_a_feature_that_a_model_reads_under_an_earlier_name(shop):

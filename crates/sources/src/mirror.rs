@@ -87,7 +87,9 @@ pub(crate) async fn follow(
     let position: MirrorPosition = files::stored_position(writer);
     let place = Place::of(task.connection(&source)?).await?;
     // A retry and a change of rules both make a task begin again.
-    let is_retry_due = position.unfit > 0 || writer.count_rejected().await? > 0;
+    // An acceptance of drift must end with the next listing, even if the files are as they were before the stop.
+    let has_acceptance = writer.stored().drift.as_ref().is_some_and(|drift| !drift.accepted.is_empty());
+    let is_retry_due = position.unfit > 0 || has_acceptance || writer.count_rejected().await? > 0;
     let mut mirror =
         FolderMirror { task, place, position, is_retry_due, has_read: false, notices: BTreeSet::new() };
     let mut previous: Vec<ListedFile> = Vec::new();
@@ -112,7 +114,9 @@ pub(crate) async fn follow(
         } else if listed.starts_with(&previous) {
             // A folder that grows all the time never settles as a whole.
             let is_overdue = unsettled_since.is_some() && growing_since.elapsed() >= LONGEST_GROWTH;
-            let is_read = mirror.append(writer, &previous, now).await?
+            // `max_drift` measures an export of several files as one.
+            let may_append = source.max_drift.is_none() || is_overdue;
+            let is_read = (may_append && mirror.append(writer, &previous, now).await?)
                 || (is_overdue && mirror.read(writer, &previous, &previous, FileScope::All, now).await?);
             is_read.then_some(previous_at)
         } else {

@@ -216,7 +216,18 @@ impl Sources {
             let decode_keys = following::decoder(&task, &writer, |connectors| connectors.decode_keys);
             writer.decode_rejected_keys(decode_keys).await?;
         }
-        if !matches!(writer.stored().source.origin, Origin::Files { .. }) {
+        let is_of_files = matches!(writer.stored().source.origin, Origin::Files { .. });
+        if !is_of_files && writer.stored().source.max_drift.is_some() {
+            // A comparison converts the rows again, and unlike the stored payloads, its rows are measured.
+            check_running(node, project, view)?;
+            let rejected = writer.count_rejected().await?;
+            writer.request_comparison().await?;
+            drop(turn);
+            self.wait(node, project, view).await?;
+            let still_rejected = writer.count_rejected().await?;
+            return Ok(Retried { repaired: rejected.saturating_sub(still_rejected), still_rejected });
+        }
+        if !is_of_files {
             let repaired = writer.retry(has_registry).await?;
             return Ok(Retried { repaired, still_rejected: writer.count_rejected().await? });
         }

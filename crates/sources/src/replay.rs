@@ -44,6 +44,12 @@ impl Sources {
         options: ReplayOptions,
         progress: OnProgress,
     ) -> Result<ReplayedRows> {
+        if !options.is_plan && node.sources().stored(project, view)?.source.max_drift.is_some() {
+            return Err(refusal(
+                "`max_drift` cannot measure a replay, which could serve a broken table; check the table, and apply the view without \
+                 `max_drift` until the replay is done",
+            ));
+        }
         let listed = node.tasks().list_work("replay", Some(project.clone()), view.to_string());
         let progress = listed.following(progress);
         let task = self.task(node, project, view);
@@ -87,12 +93,10 @@ impl Sources {
             }
         }
         let compares = source.mirrors_or_compares();
-        // After a stop for drift, a replay would write the rows that the source has kept out.
-        let stored = node.sources().stored(project, view)?;
-        let must_rest =
-            stored.mode == lineate_state::command::SourceMode::Paused || stored.has_stopped_for_drift();
+        let is_paused =
+            node.sources().stored(project, view)?.mode == lineate_state::command::SourceMode::Paused;
         match outcome {
-            Err(Error::State(_)) if compares && !must_rest => Ok(false),
+            Err(Error::State(_)) if compares && !is_paused => Ok(false),
             outcome => outcome.map(|()| true),
         }
     }

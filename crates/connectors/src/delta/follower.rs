@@ -60,8 +60,10 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             position = position.next_pass();
         }
         let round = Round::begin(request, &table, &latest, sink)?;
-        // After a stop for drift, a later version may have repaired the broken one, which must not be served meanwhile.
-        let skips_versions = position.reread && request.source.max_drift.is_some();
+        // `max_drift` measures all new versions as one. Singly, each could stay within it, and a broken one would block its repair.
+        let has_max_drift = request.source.max_drift.is_some();
+        position.reread |= has_max_drift && position.version.is_some_and(|last| last + 1 < latest.version());
+        let skips_versions = has_max_drift && position.reread;
         if let Some(last) = position.version.filter(|last| *last < latest.version() && !skips_versions) {
             round.review_hidden_rows(&mut position, sink)?;
             round.read_versions(last + 1, &mut position, reached.take(), sink)?;

@@ -127,7 +127,9 @@ pub struct PlannedLoad {
 /// How far a load would move the current values of a whole view. Internal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ValueDrift {
-    /// The keys that are compared.
+    /// The keys that have a current row, or an expired one that the load replaces.
+    pub view_keys: u64,
+    /// Those of them that are compared.
     pub keys: u64,
     /// Those of them that would lose their current row.
     pub deleted_keys: u64,

@@ -3,6 +3,7 @@
 //! The stop stores the statistics that it shows. An acceptance allows these for the next reading, and any commit forgets both.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -32,7 +33,7 @@ const LEAST_KEYS: u64 = 100;
 /// The table goes on changing until an accepted reading, so a statistic may then be greater by so many millionths.
 const ACCEPTED_MARGIN: u32 = 50_000;
 /// The most statistics that a message lists, and the most models that it names for each.
-const LISTED_STATISTICS: usize = 8;
+const LISTED_STATISTICS: usize = 50;
 const NAMED_MODELS: usize = 3;
 
 /// A statistic above the limit.
@@ -76,20 +77,26 @@ impl SourceWriter<'_> {
         let (node, of_versions) = (self.node.clone(), measured.clone());
         let excesses = spawn_blocking(move || find_excesses(&node, &of_versions, limit)).await?;
         let accepted = remembered.map(|state| state.accepted).unwrap_or_default();
-        let is_accepted = |(statistic, excess): (&DriftStatistic, &Excess)| {
+        let is_accepted = |(statistic, excess): &(DriftStatistic, Excess)| {
             accepted.get(statistic).is_some_and(|shown| excess.value <= shown + ACCEPTED_MARGIN)
         };
+        let mut excesses: Vec<(DriftStatistic, Excess)> = excesses.into_iter().collect();
         if excesses.iter().all(is_accepted) {
             return Ok(());
         }
 
+        // The next acceptance covers what this message lists, and what the last one has covered.
+        excesses.sort_by_key(|one| {
+            (is_accepted(one), one.0 != DriftStatistic::DeletedKeys, Reverse(one.1.value))
+        });
         let why = explain(&source.view, limit, &excesses, &self.expiry(&measured));
         tracing::error!(%project, view = %source.view, why, "a source has stopped");
-        let shown = excesses.into_iter().map(|(statistic, excess)| (statistic, excess.value)).collect();
+        let covered =
+            excesses.iter().enumerate().filter(|(place, one)| *place < LISTED_STATISTICS || is_accepted(one));
+        let shown = covered.map(|(_, (statistic, excess))| (statistic.clone(), excess.value)).collect();
         let stop = SourceStep {
             mode: Some(SourceMode::Stopped(why)),
             drift: Some(DriftState { has_new_conditions, shown, accepted: BTreeMap::new() }),
-            position: self.position_after_stop(),
             complete_until: step.complete_until,
             ..SourceStep::default()
         };
@@ -97,15 +104,19 @@ impl SourceWriter<'_> {
         Err(Refusal::PositionChanged.into())
     }
 
-    /// A Delta mirror would go on at the broken version, so its position says to compare the latest one instead.
-    fn position_after_stop(&self) -> Option<SourcePosition> {
-        let StoredSource { project, source, .. } = &self.stored;
-        let is_delta = matches!(source.origin, sources::Origin::Delta { .. });
-        let position =
-            self.node.meta().read().source(project, &source.view)?.position.clone().filter(|_| is_delta)?;
-        let mut fields: Map<String, Value> = serde_json::from_str(&position.state).ok()?;
-        fields.insert("reread".to_owned(), Value::Bool(true));
-        Some(SourcePosition { state: Value::Object(fields).to_string(), ..position })
+    /// Has the task of a table compare it as a whole, even if it is unchanged.
+    ///
+    /// # Errors
+    /// This writer is outdated, or this node does not lead.
+    pub(crate) async fn request_comparison(&mut self) -> Result<()> {
+        // Any step makes the task begin again, and only the reader of a Delta table would then read nothing.
+        let is_delta = matches!(self.stored.source.origin, sources::Origin::Delta { .. });
+        let position = self.stored.position.clone().filter(|_| is_delta).and_then(|position| {
+            let mut fields: Map<String, Value> = serde_json::from_str(&position.state).ok()?;
+            fields.insert("reread".to_owned(), Value::Bool(true));
+            Some(SourcePosition { state: Value::Object(fields).to_string(), ..position })
+        });
+        self.step(SourceStep { position, ..SourceStep::default() }).await
     }
 
     /// Leaves out the versions that have too few keys.
@@ -122,7 +133,7 @@ impl SourceWriter<'_> {
             rows.drift(&node, &targets.receivers, only_staying_keys, &progress, &cancellation).await
         };
         let mut measured = self.node.tasks().work(measuring).await?;
-        measured.retain(|(_, drift)| drift.keys >= LEAST_KEYS);
+        measured.retain(|(_, drift)| drift.view_keys >= LEAST_KEYS);
         Ok(measured)
     }
 
@@ -253,22 +264,18 @@ fn readers(
 }
 
 /// The message of a stop. It is stored and sent in alerts, so it has counts and names, but no values.
-fn explain(view: &Name, limit: u32, excesses: &Excesses, expiry: &str) -> String {
-    let mut worst_first: Vec<(&DriftStatistic, &Excess)> = excesses.iter().collect();
-    worst_first.sort_by_key(|(statistic, excess)| {
-        (**statistic != DriftStatistic::DeletedKeys, u32::MAX - excess.value)
-    });
-    let describe = |(_, Excess { effect, models, .. }): (&DriftStatistic, &Excess)| {
+fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expiry: &str) -> String {
+    let describe = |(_, Excess { effect, models, .. }): &(DriftStatistic, Excess)| {
         if models.is_empty() {
             return effect.clone();
         }
         format!("{effect}, which would hit {}", listed(models.iter().cloned().collect(), NAMED_MODELS, ", "))
     };
     format!(
-        "nothing of this reading was written, because it exceeds `max_drift: {}`; {}; {expiry}; repair the table and run \
+        "nothing of this reading was written, because it exceeds `max_drift: {}`; {expiry}; {}; repair the table and run \
          `lineate source resume {view}`, or accept this with `lineate source resume {view} --accept-gap`",
         f64::from(limit) / 1e6,
-        listed(worst_first.into_iter().map(describe).collect(), LISTED_STATISTICS, "; "),
+        listed(excesses.iter().map(describe).collect(), LISTED_STATISTICS, "; "),
     )
 }
 

@@ -28,6 +28,7 @@ use self::{
     rare::{KnownTexts, Majority, TextSample},
 };
 use crate::{Bins, Counts, Drift, Kind, Profile, Result, bins::Shape, limit, usual};
+pub use rare::without_rare;
 
 /// Fewer values can all be equal by chance.
 const LEAST_STUCK: u64 = 30;

@@ -98,7 +98,7 @@ impl Majority {
 }
 
 /// The bins of a profile. If not all texts have one, only those with a percent of the values keep theirs.
-pub(super) fn without_rare(profile: Profile) -> Bins {
+pub fn without_rare(profile: Profile) -> Bins {
     let Profile { mut bins, counts, .. } = profile;
     if let Shape::Values { values, places, is_complete: false } = &mut bins.shape {
         let least = FREQUENT_ROWS.max(counts.values() / 100);

@@ -13,7 +13,7 @@ use lineate_replica::{
     read::{ComparedKeys, PendingLoad},
 };
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
-use lineate_statistics::{Bins, Counts, Drift, Kind, Values};
+use lineate_statistics::{Bins, Counts, Drift, Kind, Values, reference::without_rare};
 use lineate_types::{EntityKey, Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::api::{FeatureDrift, ValueDrift};
@@ -97,6 +97,8 @@ impl Population<'_> {
         let (mut drift, mut visited) = (ValueDrift::default(), 0);
         load.look_up(at, true, |compared| {
             let Selection { before, after } = self.select(compared);
+            let with_all_keys = Population { only_staying_keys: false, ..*self };
+            drift.view_keys += with_all_keys.select(compared).before.true_count() as u64;
             for key in before.values().set_indices() {
                 drift.keys += 1;
                 drift.deleted_keys += u64::from(!after.value(key));
@@ -134,9 +136,11 @@ impl Population<'_> {
             .map(|(position, kind)| Sample { position, values: Values::new(kind), count: 0 })
             .collect();
         load.look_up(at, true, |compared| {
-            let selected = self.select(compared).before;
+            let Selection { before, after } = self.select(compared);
             for sample in samples.iter_mut().filter(|sample| !sample.is_full()) {
-                sample.add(&filter(&compared.before.features[sample.position], &selected)?)?;
+                let (old, new) = (&compared.before.features, &compared.after.features);
+                sample
+                    .add([filter(&old[sample.position], &before)?, filter(&new[sample.position], &after)?])?;
             }
             // The keys of the load come before the other ones of their range, and are no fair sample by themselves.
             let is_complete = !compared.are_loaded && samples.iter().all(Sample::is_full);
@@ -144,7 +148,7 @@ impl Population<'_> {
         })?;
 
         let without_rows = |Sample { position, values, .. }| {
-            let bins = values.finish().bins;
+            let bins = without_rare(values.finish());
             let (name, before, after) = (&load.view.features[position].name, bins.no_rows(), bins.no_rows());
             FeatureCounts { name, position, bins, before, after }
         };
@@ -183,14 +187,17 @@ impl Sample {
         self.count >= SAMPLED_VALUES || self.values.bytes() >= SAMPLED_BYTES
     }
 
-    fn add(&mut self, column: &ArrayRef) -> Result<()> {
-        for first in (0..column.len()).step_by(SAMPLING_ROWS) {
+    /// Takes both sides in turns, so that a text which only becomes frequent has a bin, too.
+    fn add(&mut self, sides: [ArrayRef; 2]) -> Result<()> {
+        for first in (0..sides[0].len().max(sides[1].len())).step_by(SAMPLING_ROWS) {
             if self.is_full() {
                 break;
             }
-            let part = column.slice(first, SAMPLING_ROWS.min(column.len() - first));
-            self.count += part.len() - part.logical_null_count();
-            self.values.add(&part)?;
+            for column in sides.iter().filter(|column| first < column.len()) {
+                let part = column.slice(first, SAMPLING_ROWS.min(column.len() - first));
+                self.count += part.len() - part.logical_null_count();
+                self.values.add(&part)?;
+            }
         }
         Ok(())
     }
@@ -204,6 +211,7 @@ impl ValueDrift {
 
     /// Takes each statistic of another measurement of the same load if it is greater.
     fn keep_greatest(&mut self, other: Self) {
+        self.view_keys = self.view_keys.max(other.view_keys);
         if other.deleted_share() > self.deleted_share() || self.keys == 0 {
             (self.keys, self.deleted_keys) = (other.keys, other.deleted_keys);
         }

@@ -61,6 +61,8 @@ pub(super) struct DifferenceFinder {
     pub(super) vanished_anonymous: u64,
     /// When the first row expires that stands in for a later one.
     pub(super) restored_until: Option<i64>,
+    /// Whether the table has different rows for one key of which neither is later.
+    pub(super) has_ties: bool,
 }
 
 /// The version that counts on each side.
@@ -137,6 +139,7 @@ impl DifferenceFinder {
             return;
         }
         if let Some(rival) = self.slot.table {
+            self.has_ties |= rival.rank == row.rank && rival.values != row.values;
             let stored = if row.slot[0] == PRESENT { self.group.latest_stored } else { self.slot.stored };
             let is_settled = stored.is_some_and(|stored| stored.values == rival.values)
                 || (rival.is_erased && stored.is_none_or(|stored| stored.is_deleted));

@@ -196,6 +196,15 @@ impl SourceWriter<'_> {
                 stop: stop.clone(),
             };
             let (file, written, finder) = tokio::task::spawn_blocking(move || comparison.run()).await??;
+            // With `max_drift`, a Delta mirror can skip versions, whose order would have decided.
+            let source = &self.stored.source;
+            if finder.has_ties && source.max_drift.is_some() && matches!(source.origin, Origin::Delta { .. })
+            {
+                return Err(Error::Invalid(format!(
+                    "the table has different rows for one key and time of {view}, and with `max_drift`, nothing says which counts; \
+                     keep one row for each key, or take the event time or the created time from a column that tells them apart"
+                )));
+            }
             changed.push(file);
             counts = counts.or(Some((written, finder.vanished)));
             restored_until = restored_until.into_iter().chain(finder.restored_until).min();
