@@ -185,3 +185,11 @@ def test_a_name_is_taken_if_all_rows_are_held(shared):
     shared.ingest("doubtful", table()[:1], once="today")
     with pytest.warns(lineate.DataWarning, match="has a load named `today` already"):
         assert shared.ingest("doubtful", table(x=[-1, -2, -3]), once="today") == 0
+
+
+def test_a_named_table_is_known_by_its_rows_but_another_name_loads_them_again(shared):
+    define(shared, "named_tables")
+    assert shared.ingest("named_tables", table().to_reader(1), once="monday") == 3
+    assert shared.ingest("named_tables", table().to_reader(2)) == 0
+    assert shared.ingest("named_tables", table().to_reader(2), once="tuesday") == 3
+    assert shared.sql("SELECT * FROM named_tables").to_arrow().num_rows == 6

@@ -95,7 +95,7 @@ def test_a_broken_export_stops_its_source_sends_an_alert_and_changes_no_lookup(s
     error = view.error("stopped")
     expiry = (first_reading + 3 * DAY).strftime("%Y-%m-%dT%H:%M:%SZ")
     facts = (
-        f"the served values expire at {expiry}; it would delete 3,000 of 5,000 keys, which would hit broken@production; "
+        f"keep the earlier values until these expire at {expiry}; it would delete 3,000 of 5,000 keys, which would hit broken@production; "
         "`spend` would move by a distance of 1.00, which would hit broken@production"
     )
     assert facts in error
@@ -143,7 +143,7 @@ def test_an_added_file_is_measured_and_rows_count_before_their_delay_has_passed(
     shop.export("daily", accounts(range(200), factor=100, at=today), file="day2")
 
     assert "`spend` would move by a distance of 1.00" in (error := view.error("stopped"))
-    assert "the served values do not expire" in error
+    assert "lookups keep the earlier values;" in error
     assert shop.store.history("daily").to_arrow().num_rows == 400
 
 
@@ -151,7 +151,7 @@ def test_expired_keys_may_go_but_expired_values_are_still_compared(shop):
     view = shop.mirror("expiring", shop.export("expiring", accounts(range(600), at=NOW - 3 * DAY)), ttl="2d")
     shop.export("expiring", accounts(range(200), factor=100, at=NOW))
     error = view.error("stopped")
-    assert "`spend` would move" in error and "delete" not in error and "the served values have expired" in error
+    assert "`spend` would move" in error and "delete" not in error and "the earlier values have expired" in error
 
     shop.export("expiring", accounts(range(200), at=NOW))
     shop.store.resume_source("expiring")

@@ -283,3 +283,16 @@ def test_a_missing_package_is_named_with_the_command_to_install_it(warehouse):
     with pytest.raises(ModuleNotFoundError) as missing:
         in_this_process("sqlite+pysqlcipher://")
     assert "lacks the module `pysqlcipher3`; install the driver" in protocol._describe(missing.value)
+
+
+def test_a_reading_that_a_caller_has_asked_for_keeps_its_source_retrying(warehouse):
+    warehouse.run(f"CREATE TABLE retyped (id, at, n); INSERT INTO retyped VALUES (1, {AT}, 1)")
+    with warehouse.follow("retyped") as view:
+        view.wait()
+        warehouse.run("UPDATE retyped SET n = 'five'")
+        error = view.error("retrying")
+        # Several further attempts begin meanwhile.
+        for _ in range(10):
+            with pytest.raises(lineate.LineateError, match="it is retrying"):
+                warehouse.store.wait_for_source("retyped", timeout=0.5)
+        assert view.status().error == error

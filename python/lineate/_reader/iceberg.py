@@ -31,7 +31,8 @@ class GuardedFileIO(PyArrowFileIO):
         place = _place(location)
         directory, table = self.properties.get(_DIRECTORY), self.properties.get(_TABLE)
         if place.startswith("file:") and not (directory and place.startswith(_place(directory) + "/")):
-            raise ReadError(f"{location} is a local file, and is not below the `directory` of the connection")
+            advice = "" if directory else "; the connection has none, so add one to the server's settings"
+            raise ReadError(f"{location} is a local file, and is not below the `directory` of the connection{advice}")
         if table and not place.startswith(table + "/"):
             raise ReadError(f"the table names the file {location}, which is not below its location")
         return super().new_input(location)

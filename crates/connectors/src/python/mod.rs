@@ -63,7 +63,9 @@ impl PythonTable<'_> {
         // Queries cost money, so a restart waits for the rest of the period.
         let left_us =
             last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
-        if left_us > 0 {
+        // The reading that is due may have failed before, and a report of progress would end that failure.
+        let is_due = Some(sink.wanted()) > last || has_view_changed(last, sink)?;
+        if left_us > 0 && !is_due {
             let notices = self.open(sink)?.notices();
             sink.progress(Progress { notices, ..Progress::default() })?;
             sink.sleep_until_release(Duration::from_micros(left_us.unsigned_abs()).min(period), last)?;

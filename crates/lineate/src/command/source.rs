@@ -113,7 +113,7 @@ pub(crate) struct ResumeArguments {
     /// The view: [project/]name
     #[arg(value_name = "VIEW")]
     view: String,
-    /// Go on although rows are lost or read again; if the source runs, accept that its missing fields are optional
+    /// Go on although rows are lost or read again, or a mirror drifts; if the source runs, accept that its missing fields are optional
     #[arg(long)]
     accept_gap: bool,
     /// Do not ask for confirmation

@@ -156,10 +156,14 @@ impl SourceWriter<'_> {
             TimestampUs(time.0 - time.0.rem_euclid(1_000_000)).to_string().replace(".000000Z", "Z")
         };
         match ends.iter().min().map(|first_version| first_version.each_ref().map(in_seconds)) {
-            None if has_served_rows => "the served values do not expire".to_owned(),
-            None => "the served values have expired".to_owned(),
-            Some([first, last]) if first == last => format!("the served values expire at {first}"),
-            Some([first, last]) => format!("the served values expire between {first} and {last}"),
+            None if has_served_rows => "lookups keep the earlier values".to_owned(),
+            None => "the earlier values have expired".to_owned(),
+            Some([first, last]) if first == last => {
+                format!("lookups keep the earlier values until these expire at {first}")
+            }
+            Some([first, last]) => {
+                format!("lookups keep the earlier values until these expire between {first} and {last}")
+            }
         }
     }
 }
@@ -273,7 +277,7 @@ fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expir
     };
     format!(
         "nothing of this reading was written, because it exceeds `max_drift: {}`; {expiry}; {}; repair the table and run \
-         `lineate source resume {view}`, or accept this with `lineate source resume {view} --accept-gap`",
+         `lineate source resume {view}`, or, if the table is right, `lineate source resume {view} --accept-gap`",
         f64::from(limit) / 1e6,
         listed(excesses.iter().map(describe).collect(), LISTED_STATISTICS, "; "),
     )

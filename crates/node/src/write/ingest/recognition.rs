@@ -58,7 +58,11 @@ pub(super) async fn recognise(
     let comparing = tokio::task::spawn_blocking(move || {
         let files = Arc::make_mut(&mut sources.files);
         recognition.unpack(files)?;
-        let notices = if sources.is_named { Vec::new() } else { recognition.identify(files)? };
+        if sources.is_named {
+            recognition.identify_named(files)?;
+            return Ok((sources, Vec::new()));
+        }
+        let notices = recognition.identify(files)?;
         Ok((sources, notices))
     });
     comparing.await?
@@ -110,6 +114,19 @@ impl Recognition {
             }
         }
         self.cancellation.check()?;
+        Ok(())
+    }
+
+    /// Gives the table of a named load the identity of its rows, so that a later load without a name finds them in other batches, too.
+    fn identify_named(&self, files: &mut [Source]) -> Result<()> {
+        if let [file] = files
+            && file.values.is_empty()
+            && file.identity == file.hash()
+            && !self.is_known(&file.identity)
+        {
+            file.identity =
+                self.table_identities(file, true, false)?.first().copied().unwrap_or(file.identity);
+        }
         Ok(())
     }
 
