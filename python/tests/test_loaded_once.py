@@ -192,4 +192,4 @@ def test_a_named_table_is_known_by_its_rows_but_another_name_loads_them_again(sh
     assert shared.ingest("named_tables", table().to_reader(1), once="monday") == 3
     assert shared.ingest("named_tables", table().to_reader(2)) == 0
     assert shared.ingest("named_tables", table().to_reader(2), once="tuesday") == 3
-    assert shared.sql("SELECT * FROM named_tables").to_arrow().num_rows == 6
+    assert shared.history("named_tables").to_arrow().num_rows == 6

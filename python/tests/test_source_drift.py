@@ -95,7 +95,8 @@ def test_a_broken_export_stops_its_source_sends_an_alert_and_changes_no_lookup(s
     error = view.error("stopped")
     expiry = (first_reading + 3 * DAY).strftime("%Y-%m-%dT%H:%M:%SZ")
     facts = (
-        f"keep the earlier values until these expire at {expiry}; it would delete 3,000 of 5,000 keys, which would hit broken@production; "
+        f"keep the earlier values until these expire at {expiry}; "
+        "it would delete 3,000 of 5,000 keys, which would hit broken@production; "
         "`spend` would move by a distance of 1.00, which would hit broken@production"
     )
     assert facts in error
@@ -208,6 +209,8 @@ def test_a_skipped_version_cannot_lose_an_appended_update_in_silence(shop):
         for key in (0, 1):
             deltalake.write_deltalake(shop.lake / "appended", pa.Table.from_pylist(accounts([key], 2)), mode="append")
     assert "different rows for one key and time" in view.error("retrying")
+    with pytest.raises(lineate.ConflictError, match="is retrying"):
+        shop.store.retry_source("appended")
     shop.store.pause_source("appended")
 
 

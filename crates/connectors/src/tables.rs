@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lineate_sources::reader::{Failure, Position, Request, Sink, position_of};
+use lineate_types::TimestampUs;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The column that marks deletions.
@@ -73,6 +74,22 @@ pub(crate) fn position(state: &impl Serialize, shown: String) -> Position {
 /// The pause between two rounds.
 pub(crate) fn period(request: &Request) -> Duration {
     Duration::from_micros(request.source.every.0.unsigned_abs())
+}
+
+/// How much is left of the period after the `last` snapshot. `None` if the next one is due, also because a caller waits, held rows
+/// were released, or rows have expired. That snapshot may have failed before, so a reader must not report progress until it has worked.
+pub(crate) fn rest_of_period(
+    request: &Request,
+    last: Option<TimestampUs>,
+    sink: &mut Sink,
+) -> Result<Option<Duration>, Failure> {
+    let now = sink.now();
+    let left_us = last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(now.0));
+    let is_due = left_us <= 0
+        || Some(sink.wanted()) > last
+        || sink.last_release()? > last
+        || sink.has_expired_rows(now)?;
+    Ok((!is_due).then(|| Duration::from_micros(left_us.unsigned_abs()).min(period(request))))
 }
 
 /// The command that accepts a gap, in backticks.

@@ -12,7 +12,10 @@ use lineate_state::{
     command::{KnownFile, SourceMode, SourceStep},
 };
 use lineate_types::{Name, Principal};
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
@@ -223,7 +226,10 @@ impl Sources {
             let rejected = writer.count_rejected().await?;
             writer.request_comparison().await?;
             drop(turn);
-            self.wait(node, project, view).await?;
+            tokio::select! {
+                waited = self.wait(node, project, view) => waited?,
+                error = until_retrying(node, project, view) => return Err(error),
+            }
             let still_rejected = writer.count_rejected().await?;
             return Ok(Retried { repaired: rejected.saturating_sub(still_rejected), still_rejected });
         }
@@ -295,6 +301,16 @@ fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
             "the source of `{view}` is paused; `lineate source resume {view}` lets it go on"
         ))),
         SourceMode::Stopped(why) => Err(conflict(format!("the source of `{view}` is stopped: {why}"))),
+    }
+}
+
+/// Ends with an error once a source is retrying, which a caller could otherwise wait for without end.
+async fn until_retrying(node: &Node, project: &Name, view: &Name) -> Error {
+    loop {
+        if let Some((why, _)) = node.sources().observation(project, view).and_then(|seen| seen.failure) {
+            return conflict(format!("the source of `{view}` is retrying: {why}"));
+        }
+        sleep(WAIT_PAUSE).await;
     }
 }
 

@@ -107,7 +107,8 @@ class ResumeAccounts:
             expect("drift", "the refusal of a resumption", "stays stopped" in str(error), not self.accepts)
         is_written = "written" in list(_follow(session))
         if was_stopped:
-            effects = ("accepted too little", "accepted") if self.accepts else ("stopped again", "went on after a repair")
+            of_repair = ("stopped again", "went on after a repair")
+            effects = ("accepted too little", "accepted") if self.accepts else of_repair
             yield effects[is_written]
 
 

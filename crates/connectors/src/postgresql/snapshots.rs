@@ -1,6 +1,6 @@
 //! Reads a whole table in each period.
 
-use std::{convert::Infallible, time::Duration};
+use std::convert::Infallible;
 
 use lineate_sources::reader::{Commit, Envelope, Failure, Offsets, Progress, Request, Sink};
 use lineate_types::TimestampUs;
@@ -18,13 +18,10 @@ const HIDDEN_ROWS: &str = "row-level security can hide rows of the table from th
 
 pub(super) fn follow(request: &Request, name: &str, sink: &mut Sink) -> Result<Infallible, Failure> {
     let mut last = tables::stored::<SnapshotPosition>(request)?.map(|stored| TimestampUs(stored.snapshot));
-    let left_us =
-        last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
-    if left_us > 0 {
+    if let Some(pause) = tables::rest_of_period(request, last, sink)? {
         let (session, table) = open(request, name, sink)?;
         session.close();
         sink.progress(progress(request, &table, None))?;
-        let pause = Duration::from_micros(left_us.unsigned_abs()).min(tables::period(request));
         sink.sleep_until_release(pause, last)?;
     }
     loop {

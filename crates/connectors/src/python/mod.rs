@@ -61,14 +61,10 @@ impl PythonTable<'_> {
         let mut last =
             tables::stored::<SnapshotPosition>(request)?.map(|stored| TimestampUs(stored.snapshot));
         // Queries cost money, so a restart waits for the rest of the period.
-        let left_us =
-            last.map_or(0, |last| last.saturating_add(request.source.every).0.saturating_sub(sink.now().0));
-        // The reading that is due may have failed before, and a report of progress would end that failure.
-        let is_due = Some(sink.wanted()) > last || has_view_changed(last, sink)?;
-        if left_us > 0 && !is_due {
+        if let Some(pause) = tables::rest_of_period(request, last, sink)? {
             let notices = self.open(sink)?.notices();
             sink.progress(Progress { notices, ..Progress::default() })?;
-            sink.sleep_until_release(Duration::from_micros(left_us.unsigned_abs()).min(period), last)?;
+            sink.sleep_until_release(pause, last)?;
         }
 
         // A new reader compares once in any case, because the definition of its view can have changed.

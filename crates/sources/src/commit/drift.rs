@@ -35,6 +35,8 @@ const ACCEPTED_MARGIN: u32 = 50_000;
 /// The most statistics that a message lists, and the most models that it names for each.
 const LISTED_STATISTICS: usize = 50;
 const NAMED_MODELS: usize = 3;
+/// A message with up to so many statistics fits into an error and an alert.
+const UNCUT_STATISTICS: usize = 5;
 
 /// A statistic above the limit.
 #[derive(Default)]
@@ -130,7 +132,9 @@ impl SourceWriter<'_> {
         let progress: OnProgress = listed.following(Arc::new(|_| ()));
         let (node, rows, targets) = (self.node.clone(), rows.clone(), self.targets.clone());
         let measuring = move |cancellation: Cancellation| async move {
-            rows.drift(&node, &targets.receivers, only_staying_keys, &progress, &cancellation).await
+            let (replica, notices) = (node.replica(), node.writes().notices());
+            rows.drift(replica, notices, &targets.receivers, only_staying_keys, &progress, &cancellation)
+                .await
         };
         let mut measured = self.node.tasks().work(measuring).await?;
         measured.retain(|(_, drift)| drift.view_keys >= LEAST_KEYS);
@@ -275,8 +279,14 @@ fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expir
         }
         format!("{effect}, which would hit {}", listed(models.iter().cloned().collect(), NAMED_MODELS, ", "))
     };
+    // An error can cut the middle of a long message.
+    let pointer = if excesses.len() > UNCUT_STATISTICS {
+        format!("; `lineate source status {view}` shows the whole list")
+    } else {
+        String::new()
+    };
     format!(
-        "nothing of this reading was written, because it exceeds `max_drift: {}`; {expiry}; {}; repair the table and run \
+        "nothing of this reading was written, because it exceeds `max_drift: {}`; {expiry}; {}{pointer}; repair the table and run \
          `lineate source resume {view}`, or, if the table is right, `lineate source resume {view} --accept-gap`",
         f64::from(limit) / 1e6,
         listed(excesses.iter().map(describe).collect(), LISTED_STATISTICS, "; "),

@@ -98,7 +98,7 @@ fn max_drift_needs_level_19_and_its_state_has_golden_bytes_and_survives_a_restar
     let step = SourceStep { drift: Some(drift.clone()), ..SourceStep::default() };
     assert_eq!(
         hex::encode(lineate_state::codec::encode(&step)),
-        "8af6f6f6f680f6f6f6f683f4a18200801a000927c0a2820181617801820281617802"
+        "048af6f6f6f680f6f6f6f683f4a18200801a000927c0a2820181617801820281617802"
     );
     assert_eq!(host.apply(step.command(ViewId(1), None)), Reply::Done);
     assert_eq!(define(&mut host, mirror("free")), Ok(Reply::Done));

@@ -8,9 +8,9 @@ use super::{
     IDENTITY_DOMAIN, SourceRows, request_for,
 };
 use crate::{
-    Node, Result,
+    Result,
     api::{Freshness, OnProgress, Progress, ValueDrift},
-    write::Receiver,
+    write::{Receiver, RecentNotices},
 };
 
 impl SourceRows {
@@ -21,20 +21,20 @@ impl SourceRows {
     /// A file does not fit, the disk is full, or a segment is damaged.
     pub async fn drift(
         &self,
-        node: &Node,
+        replica: &Replica,
+        notices: &RecentNotices,
         receivers: &[Receiver],
         only_staying_keys: bool,
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
-        let replica: &Replica = node.replica();
         let unique = Hash::in_domain(IDENTITY_DOMAIN, b"a load that is only measured");
         let of_receivers = self.sources(replica, receivers, unique, cancellation).await?;
         let (requester, request) =
             (Requester::from(&system()), request_for(&asked_for(receivers)?.view, &[]));
         let loading = Loading {
             replica,
-            notices: node.writes().notices(),
+            notices,
             requester: &requester,
             request: &request,
             replaced: None,
