@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from . import _wire
@@ -100,7 +100,7 @@ class IngestPlan:
     """With `replace="all"`, how many other entities would lose their current row. Their values count as changed."""
     withdrawal: Withdrawal | None = None
     """The loads that `replace="all"` would withdraw, and what they have reached."""
-    drift: PlannedDrift | None = None
+    drift: PlannedDrift | None = field(default=None, compare=False)
     """How far the whole view would move. A view of events has none."""
 
 
