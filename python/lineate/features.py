@@ -158,7 +158,7 @@ class Features(Sequence[dict[str, Any]]):
         return to_pandas(self.to_arrow())
 
     def __repr__(self) -> str:
-        return f"<Features of {self.service} for {len(self)} entities, as of {self.as_of.isoformat()}>"
+        return f"<Features of {self.service} for {len(self)} entities, as of {self.at.isoformat()}>"
 
     def _repr_html_(self) -> str:
         return str(self.to_pandas()._repr_html_())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from ._merged_warnings import merged_warnings
@@ -41,6 +41,7 @@ class Plan:
     catalog_version: int
     project: str = ""
     """The project of the definitions. It is empty if the server is older than release 0.14."""
+    _was_printed: bool = field(default=False, init=False, compare=False)
 
     @classmethod
     def of(cls, message: Any) -> Plan:
@@ -69,6 +70,11 @@ class Plan:
         watches = (change for change in self.changes if change.name.startswith(("monitor ", "check ")))
         return [f"{change.name}: {consequence}" for change in watches for consequence in change.consequences]
 
+    def _as_printed(self) -> Plan:
+        """Marks a plan whose text the caller has seen, so that a notebook does not show that text again."""
+        object.__setattr__(self, "_was_printed", True)
+        return self
+
     def _has_changes(self) -> bool:
         return any(change.kind != "unchanged" for change in self.changes)
 
@@ -94,7 +100,7 @@ class Plan:
 
     def __repr__(self) -> str:
         if not self.applied:
-            return str(self)
+            return f"<Plan: nothing applied{self._in_project()}>" if self._was_printed else str(self)
         counts = ", ".join(
             f"{sum(change.kind == word for change in self.changes)} {word}" for _, word in _MARKS.values()
         )

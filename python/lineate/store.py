@@ -232,7 +232,7 @@ class Store:
         for consequence in done._of_watches():
             if consequence not in printed:
                 logging.getLogger("lineate").warning("%s", consequence)
-        return done
+        return done if quiet else done._as_printed()
 
     def preview(
         self,

@@ -239,6 +239,7 @@ def test_values_of_a_day_and_local_times_are_warned_of(opened):
     made = opened.training_set(rain[["station", "date"]], service, time="date").to_pandas()
     assert made["rain__total"].tolist() == [pd.NA, *range(11)]
     assert str(opened.apply(opened.view("rain"), quiet=True)) == "nothing to change in project main"
+    assert repr(opened.apply(opened.view("rain"))) == "<Plan: nothing applied in project main>"
 
     local = rain.assign(date=dates.tz_localize(None), station="t")
     opened.apply(dataclasses.replace(view, name="local", naive_times="utc"), quiet=True)
