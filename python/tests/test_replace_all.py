@@ -1,13 +1,14 @@
 """`ingest --replace all` makes some rows the only load of a view, in one step."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import lineate
 import pandas as pd
 import pyarrow as pa
 import pytest
 from program import serving
+from test_derived_views import eventually
 
 DAY = datetime(2024, 1, 1, 9, 30, tzinfo=UTC)
 USER = lineate.Entity("user", {"id": "int64"})
@@ -187,3 +188,59 @@ def test_the_command_replaces_in_one_commit_that_survives_a_kill(place):
     assert "already has exactly these rows" in place.run(*replacing).stdout
     assert place.json("withdraw", "load:l2", "--plan")["withdrawn"] == "load:main/l2"
     place.verified()
+
+
+@pytest.mark.parametrize(
+    ("name", "earlier", "new"),
+    [
+        ("held_dropped", [rows(a=1, b=500)], rows(a=1)),
+        ("only_held", [rows(a=400, b=500)], rows(a=4)),
+        ("held_later", [rows(a=1), rows(b=500)], rows(a=1)),
+        ("held_changed", [rows(a=1, b=500)], rows(a=1, b=600)),
+    ],
+)
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_held_rows_are_replaced_too(shared, name, earlier, new):
+    view = defined(shared, name, rules=[lineate.Rule("small", "x < 100", "hold")])
+    for data in earlier:
+        shared.ingest(view, data)
+    assert shared.plan_ingest(view, new, replace="all").withdrawal
+    shared.ingest(view, new, replace="all", yes=True)
+    held = shared.sql(f"SELECT x FROM {name}_held").to_arrow()["x"].to_pylist()
+    assert held == [x for x in new["x"] if x >= 100]
+    assert shared.ingest(view, new, replace="all").already_loaded
+
+
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_rows_that_an_earlier_version_has_held_are_replaced_too(shared):
+    view = defined(shared, "held_before", rules=[lineate.Rule("small", "x < 100", "hold")])
+    shared.ingest(view, rows(a=1, b=500))
+    view = replace(view, created_time="at + 0s")
+    shared.apply(lineate.Service("held_before_model", [view]), quiet=True, yes=True)
+    assert shared.plan_ingest(view, rows(a=1), replace="all").withdrawal
+    assert [shared.ingest(view, rows(a=1, c=600), replace="all", yes=True) > 0 for _ in range(2)] == [True, False]
+    assert shared.sql("SELECT x FROM held_before_held").to_arrow()["x"].to_pylist() == [600]
+
+
+@pytest.mark.parametrize(("name", "old_value"), [("expired", 2), ("expired_and_held", 500)])
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+def test_the_same_rows_return_once_after_the_retention_is_lengthened(shared, name, old_value):
+    view = defined(shared, name, retention="30d", ttl="10d", rules=[lineate.Rule("small", "x < 100", "hold")])
+    now = datetime.now(UTC)
+    data = rows(a=1, b=old_value).assign(at=[now - timedelta(days=age) for age in (1, 40)])
+
+    def stored_ids():
+        tables = [shared.history(table).to_arrow() for table in (name, f"{name}_held")]
+        return sorted(id for table in tables for id in table["id"].to_pylist())
+
+    shared.ingest(view, data, replace="all")
+    # Any change of the definitions starts the removal of old rows.
+    defined(shared, f"{name}_other")
+    eventually(stored_ids, lambda ids: ids == [1])
+    assert shared.ingest(view, data, replace="all").already_loaded
+
+    view = replace(view, retention="60d")
+    shared.apply(lineate.Service(f"{name}_model", [view]), quiet=True, yes=True)
+    assert not shared.ingest(view, data, replace="all", yes=True).already_loaded
+    assert stored_ids() == [1, 2]
+    assert shared.ingest(view, data, replace="all").already_loaded

@@ -3,13 +3,17 @@
 //! The rows are always written, and then compared with the view's only load by their logical hash. The same bytes can be read as other
 //! rows, so the hashes of files would not do.
 
+use std::collections::BTreeSet;
+
 use lineate_ledger::{Record, document::ContentHashes};
 use lineate_replica::{Cancellation, Replica, blobs::OpenedText};
+use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     LoadId, Refusal,
     command::{Advance, Command, ViewPosition},
+    meta::{LoadState, Meta},
 };
-use lineate_types::{Hash, Requester, ViewDefinition, ViewId};
+use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{LoadRoute, Loading, Sources, Written, asked_for, recognise};
@@ -82,7 +86,13 @@ pub(crate) async fn replace_all(
     for receiver in &receivers {
         let written = loading.write(receiver, &sources, &mut stopped).await?;
         check_has_rows(view, written.first().map_or(&[], |own| &own.rows.source_rows))?;
-        of_versions.push((compare_with_held(replica, &written).await?, written));
+        let new =
+            written.iter().map(|part| NewRows::of(&part.segments, part.rows.logical)).collect::<Vec<_>>();
+        let stored = match new.first() {
+            Some(own) => compare(replica, view.history, &receiver.view, *own, new.get(1).copied()).await?,
+            None => StoredLoads::Different,
+        };
+        of_versions.push((stored, written));
     }
     cancellation.check()?;
 
@@ -105,8 +115,9 @@ pub(crate) async fn replace_all(
     }
 
     // The state refuses the command if the view has got or lost rows since its loads were listed.
-    let next =
-        ViewPosition::Unchanged { histories: all.histories.into_iter().collect(), since: all.listed_at };
+    let mut histories = all.histories;
+    histories.extend(held_histories(&replica.meta(), view));
+    let next = ViewPosition::Unchanged { histories: histories.into_iter().collect(), since: all.listed_at };
     let guard = |command| {
         Command::Advance(Advance { view: view.id, expected: None, next, command: Box::new(command) })
     };
@@ -142,27 +153,63 @@ pub(super) fn check_has_rows(view: &ViewDefinition, rows_of_files: &[u64]) -> Re
     }
 }
 
-/// Compares the loads of a view version with rows that have a logical hash.
-pub(super) async fn compare(replica: &Replica, view: ViewId, logical: Hash) -> Result<StoredLoads> {
-    let replica = replica.clone();
+/// Rows that are to replace those of a history.
+#[derive(Clone, Copy)]
+pub(super) struct NewRows {
+    logical: Hash,
+    earliest_event: TimestampUs,
+}
+
+impl NewRows {
+    pub(super) fn of(segments: &[SegmentInfo], logical: Hash) -> Self {
+        let earliest = segments.iter().map(|segment| segment.event_times.min).min();
+        Self { logical, earliest_event: earliest.unwrap_or(TimestampUs::MAX) }
+    }
+}
+
+/// A load that has rows, and is not withdrawn.
+struct StandingLoad {
+    id: LoadId,
+    history: HistoryId,
+    commit_time: TimestampUs,
+    record: Hash,
+}
+
+/// Compares the loads of a view version with its `own` new rows, and with those that a rule holds. `asked` is the history of the
+/// version that the caller has named.
+pub(super) async fn compare(
+    replica: &Replica,
+    asked: HistoryId,
+    view: &ViewDefinition,
+    own: NewRows,
+    held: Option<NewRows>,
+) -> Result<StoredLoads> {
+    let (replica, view) = (replica.clone(), view.clone());
     let comparing = spawn_blocking(move || {
+        // Held rows belong to the version that their command has named, and an earlier version gets no new ones.
         let meta = replica.meta();
-        let Some(view) = meta.catalog().view_by_id(view) else { return Ok(StoredLoads::Different) };
-        let mut loads = meta
-            .loads_of(view.history)
-            .filter(|(_, load)| load.rows > 0 && meta.withdrawn_at(load).is_none());
-        let (id, hashes) = match (loads.next(), loads.next()) {
-            (None, _) => return Ok(StoredLoads::Empty),
-            (Some((id, only)), None) => {
-                (id, meta.ledger().record(&only.record)?.as_ref().and_then(Record::hashes))
+        let commits_of = |history| standing(&meta, history).map(|(_, load)| load.commit_time);
+        let mut commits: BTreeSet<TimestampUs> = commits_of(view.history).collect();
+        if view.history != asked {
+            for commit in commits_of(asked) {
+                commits.remove(&commit);
             }
-            (Some(_), Some(_)) => return Ok(StoredLoads::Different),
-        };
-        drop(loads);
+        }
+        let own_loads: Vec<_> = loads_with_rows(&meta, view.history).take(2).collect();
+        let held_loads: Vec<_> = held_histories(&meta, &view)
+            .into_iter()
+            .flat_map(|history| loads_with_rows(&meta, history))
+            .filter(|load| commits.contains(&load.commit_time))
+            .take(2)
+            .collect();
         drop(meta);
-        Ok(match hashes.map(|hashes| replica.open_text(hashes)).transpose()? {
-            Some(OpenedText::Text(text)) if text == ContentHashes::new([logical]).encode() => {
-                StoredLoads::Equal(id)
+
+        let has = |load, new| has_rows(&replica, load, new);
+        Ok(match (own_loads.as_slice(), held_loads.as_slice(), held) {
+            ([], [], _) => StoredLoads::Empty,
+            ([only], [], None) if has(only, own)? => StoredLoads::Equal(only.id),
+            ([only], [only_held], Some(held)) if has(only, own)? && has(only_held, held)? => {
+                StoredLoads::Equal(only.id)
             }
             _ => StoredLoads::Different,
         })
@@ -170,16 +217,49 @@ pub(super) async fn compare(replica: &Replica, view: ViewId, logical: Hash) -> R
     comparing.await?
 }
 
-/// Compares the rows of a version. They are only equal if those that its rules hold are equal, too.
-async fn compare_with_held(replica: &Replica, written: &[Written<'_>]) -> Result<StoredLoads> {
-    let Some((own, held)) = written.split_first() else { return Ok(StoredLoads::Different) };
-    let stored = compare(replica, own.view, own.rows.logical).await?;
-    if let (StoredLoads::Equal(_), Some(held)) = (stored, held.first())
-        && !matches!(compare(replica, held.view, held.rows.logical).await?, StoredLoads::Equal(_))
-    {
-        return Ok(StoredLoads::Different);
+fn held_histories(meta: &Meta, view: &ViewDefinition) -> BTreeSet<HistoryId> {
+    meta.catalog().held_versions(view).iter().map(|held| held.history).collect()
+}
+
+fn standing(meta: &Meta, history: HistoryId) -> impl Iterator<Item = (LoadId, &LoadState)> {
+    meta.loads_of(history).filter(move |(_, load)| meta.withdrawn_at(load).is_none())
+}
+
+fn loads_with_rows(meta: &Meta, history: HistoryId) -> impl Iterator<Item = StandingLoad> {
+    let with_rows = standing(meta, history).filter(|(_, load)| load.rows > 0);
+    with_rows.map(move |(id, load)| StandingLoad {
+        id,
+        history,
+        commit_time: load.commit_time,
+        record: load.record,
+    })
+}
+
+/// Whether a load had just the new rows, and still has those that its view keeps. Blocks.
+fn has_rows(replica: &Replica, load: &StandingLoad, new: NewRows) -> Result<bool> {
+    if may_have_lost_rows(replica, load, new.earliest_event) {
+        return Ok(false);
     }
-    Ok(stored)
+    let hashes = replica.meta().ledger().record(&load.record)?.as_ref().and_then(Record::hashes);
+    let opened = hashes.map(|hashes| replica.open_text(hashes)).transpose()?;
+    Ok(matches!(opened, Some(OpenedText::Text(text)) if text == ContentHashes::new([new.logical]).encode()))
+}
+
+/// Whether a shorter retention than today's may have removed rows of a load.
+fn may_have_lost_rows(replica: &Replica, load: &StandingLoad, earliest_event: TimestampUs) -> bool {
+    let Some(removal) = replica.rows().history(load.history).and_then(|history| history.removal) else {
+        return false;
+    };
+    let now = replica.commands.now();
+    let meta = replica.meta();
+    let kept_from =
+        meta.catalog().kept_for(load.history).map_or(TimestampUs::MIN, |period| now.saturating_sub(period));
+    // The bound of a removal never decreases, so it says nothing about a load that has only known today's retention.
+    let newest = meta.catalog().views_in(load.history).max_by_key(|view| view.version);
+    let record = newest.and_then(|view| meta.view_record(view.id));
+    let defined_at = record.and_then(|record| Some(meta.ledger().entry(&record)?.commit_time));
+    load.commit_time < removal.at.min(defined_at.unwrap_or(TimestampUs::MAX))
+        && earliest_event.max(kept_from) < removal.before
 }
 
 /// The report that a load has the written rows already. It may have read them from other files.

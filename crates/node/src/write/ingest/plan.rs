@@ -2,11 +2,11 @@
 
 use lineate_replica::{Cancellation, Replica, read::PendingLoad};
 use lineate_state::catalog::Catalog;
-use lineate_types::{Requester, ViewDefinition};
+use lineate_types::{HistoryId, Requester, ViewDefinition};
 
 use super::{
     LoadRoute, Loading, Segments, Sources, Stopped,
-    all_loads::{StoredLoads, check_has_rows, compare},
+    all_loads::{NewRows, StoredLoads, check_has_rows, compare},
     asked_for, drift, recognise,
 };
 use crate::{
@@ -53,8 +53,9 @@ pub(crate) async fn plan(
         cancellation,
     };
     let (mut planned, mut stopped) = (Vec::with_capacity(receivers.len()), None);
+    let asked = asked_for(&receivers)?.view.history;
     for receiver in &receivers {
-        planned.push(loading.plan(receiver, &sources, &mut stopped).await?);
+        planned.push(loading.plan(asked, receiver, &sources, &mut stopped).await?);
     }
     // A version that has these rows keeps its load, unless another version has to lose its own.
     if planned.iter().all(|(_, stored)| *stored != Some(StoredLoads::Different)) {
@@ -75,6 +76,7 @@ impl Loading<'_> {
     /// For a replacement, also returns how the rows compare with the loads of the version.
     async fn plan(
         &self,
+        asked: HistoryId,
         receiver: &Receiver,
         sources: &Sources,
         stopped: &mut Option<Stopped>,
@@ -90,12 +92,14 @@ impl Loading<'_> {
                 stopped,
             )
             .await;
-        let (lease, Segments { own: segments, rows, .. }) =
+        let (lease, Segments { own: segments, held, rows, .. }) =
             written.map_err(|error| EarlierVersion::explain(receiver.earlier.as_ref(), error))?;
         let mut stored = None;
         if self.replaced.is_some() {
             check_has_rows(&receiver.view, &rows.source_rows)?;
-            stored = Some(compare(self.replica, receiver.view.id, rows.logical).await?);
+            let own = NewRows::of(&segments, rows.logical);
+            let held = held.map(|held| NewRows::of(&held.segments, held.logical));
+            stored = Some(compare(self.replica, asked, &receiver.view, own, held).await?);
         }
         let up_to = self.replica.commands.read_present(Freshness::default()).await?;
         let view = widest_version(self.replica.meta().catalog(), &receiver.view);
