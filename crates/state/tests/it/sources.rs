@@ -100,7 +100,7 @@ fn max_drift_needs_level_19_and_its_state_has_golden_bytes_and_survives_a_restar
         hex::encode(lineate_state::codec::encode(&step)),
         "048af6f6f6f680f6f6f6f683f4a18200801a000927c0a2820181617801820281617802"
     );
-    assert_eq!(host.apply(step.command(ViewId(1), None)), Reply::Done);
+    assert!(matches!(host.apply(step.command(ViewId(1), None)), Reply::Written { rows: 0, .. }));
     assert_eq!(define(&mut host, mirror("free")), Ok(Reply::Done));
     host.restart();
     assert_eq!(stored(&host).drift, Some(DriftState { has_new_conditions: true, ..drift }));
