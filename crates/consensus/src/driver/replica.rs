@@ -242,18 +242,19 @@ impl Replica {
     }
 
     /// The state machine has begun a checkpoint at the position it last reported.
+    ///
+    /// The checkpoint is awaited even if there is nothing to truncate. The callers release its file when they are answered, and a file
+    /// that is written later would stay in use until the next truncation.
     pub(super) fn checkpoint_begun(&mut self, rest: CheckpointRest, out: &mut Out) {
         self.cut.place = self.core.cut_place();
-        if self.cut.place.is_some() {
-            out.checkpoints.push(rest);
-        } else {
-            self.cut.ended = true;
-        }
+        out.checkpoints.push(rest);
     }
 
     /// The checkpoint is durable, or failed.
     pub(super) fn checkpointed(&mut self, outcome: lineate_storage::Result<BlobInfo>) {
         match outcome {
+            // There is nothing to truncate, so the checkpoint is not needed.
+            _ if self.cut.place.is_none() => self.cut.ended = true,
             Ok(checkpoint) if self.cut.steps == CutSteps::Prepare => {
                 self.cut.prepared = self.cut.place.take().map(|place| (place, checkpoint));
                 self.cut.ended = true;

@@ -306,6 +306,19 @@ async fn a_checkpoint_that_fails_cuts_nothing_and_stops_nothing() {
     node.shutdown().unwrap();
 }
 
+/// A checkpoint that is finished after the answer would keep its lease, and other nodes could not remove their equal ones.
+#[tokio::test]
+async fn a_cut_with_nothing_to_truncate_still_waits_for_its_checkpoint() {
+    let mut node = Node::start(Options::default());
+    node.propose("x").await.unwrap();
+    node.handle.cut().await.unwrap();
+    node.machine.inside().blobs.clear();
+    let status = node.handle.cut().await.unwrap();
+    let written: Vec<_> = node.machine.inside().blobs.keys().copied().collect();
+    assert_eq!(written, [status.checkpoint.unwrap().hash]);
+    node.shutdown().unwrap();
+}
+
 #[tokio::test]
 async fn a_stopped_node_answers_nothing() {
     let mut node = Node::start(Options::default());
