@@ -3,9 +3,9 @@
 # The Helm chart expects the VERSION in Chart.yaml. For warehouses and Iceberg, add `--target python`, and name the packages of your drivers
 # with `--build-arg DRIVERS="pymysql trino"`.
 
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 # Without it, the components that rust-toolchain.toml lists for development would be installed.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 # For the client of Kafka, and the OpenSSL that is compiled into it. Python collects the licences.
 RUN apt-get update && apt-get install --yes --no-install-recommends g++ make perl python3
 WORKDIR /src

@@ -10,17 +10,13 @@ import base64
 import hashlib
 import os
 import shutil
+import tomllib
 import zipfile
 from pathlib import Path
 from typing import Any
 
 import maturin
 import third_party
-
-try:
-    import tomllib
-except ModuleNotFoundError:  # Python 3.10
-    import tomli as tomllib
 
 __all__ = ["UnsupportedOperation", "build_editable", "build_sdist", "build_wheel", "get_requires_for_build_wheel"]
 

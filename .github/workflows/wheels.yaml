@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - run: python python/third_party.py python/LICENSE-THIRD-PARTY.txt
       - uses: PyO3/maturin-action@v1
         with:
@@ -58,7 +58,7 @@ jobs:
       fail-fast: false
       matrix:
         system: [ubuntu-latest, ubuntu-24.04-arm, macos-latest, windows-latest]
-        python: ["3.10", "3.11", "3.12", "3.13", "3.14"]
+        python: ["3.12", "3.13", "3.14", "3.15"]
     runs-on: ${{ matrix.system }}
     steps:
       - uses: actions/setup-python@v5

@@ -38,7 +38,7 @@ const SMOKE_DEADLINE: Duration = Duration::from_secs(900);
 const WORKLOAD_DEADLINE: Duration = Duration::from_secs(2_700);
 
 const NO_FLIGHTS: Skip = Skip::new("skip[flights-data]: the data is not here; `cargo xtask python` makes it");
-const NO_PYTHON: Skip = Skip::new("skip[no-python3]: no python3 of 3.11 or later with the venv module");
+const NO_PYTHON: Skip = Skip::new("skip[no-python3]: no python3 of 3.14 or later with the venv module");
 const NO_REDIS: Skip = Skip::new("skip[no-redis-server]: redis-server is not installed");
 const NO_ETCD: Skip = Skip::new("skip[no-etcd-server]: etcd is not installed");
 

@@ -6,10 +6,10 @@
   <version>1</version>
 
   <properties>
-    <grpc.version>1.76.0</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
     <!-- The release that this one of gRPC depends on. -->
-    <protobuf.version>3.25.8</protobuf.version>
-    <maven.compiler.release>17</maven.compiler.release>
+    <protobuf.version>3.25.9</protobuf.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 
@@ -68,11 +68,11 @@
       </plugin>
       <plugin>
         <artifactId>maven-resources-plugin</artifactId>
-        <version>3.3.1</version>
+        <version>3.5.0</version>
       </plugin>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
         <configuration>
           <compilerArgs>
             <arg>-Xlint:all</arg>
@@ -83,7 +83,7 @@
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>exec-maven-plugin</artifactId>
-        <version>3.5.0</version>
+        <version>3.8.1</version>
         <configuration>
           <mainClass>Predict</mainClass>
         </configuration>

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from importlib.util import find_spec
 from pathlib import Path
 
 from program import ROOT
@@ -75,7 +76,7 @@ def go(module: Path) -> Path | None:
     own = shutil.which("go")
     if own and subprocess.run([own, "list", "-m"], cwd=module, capture_output=True).returncode == 0:
         return Path(own)
-    return conda("go", "go-nocgo=1.26") / "go" if shutil.which("micromamba") else None
+    return conda("go", "go-nocgo=1.27") / "go" if shutil.which("micromamba") else None
 
 
 def conda(name: str, package: str) -> Path:
@@ -86,6 +87,24 @@ def conda(name: str, package: str) -> Path:
         subprocess.run([required("micromamba"), *create, "--prefix", path / "prefix", package], check=True)
 
     return directory(name, package, install) / "prefix/bin"
+
+
+def oldest_python() -> Path:
+    """Returns the oldest Python that the package supports."""
+    return conda("oldest-python", "python=3.12") / "python"
+
+
+def python_environment(name: str, python: Path | str, packages: Path) -> Path:
+    """Returns a virtual environment of a Python with exactly the packages of a list."""
+
+    def install(path: Path) -> None:
+        subprocess.run([python, "-m", "venv", "--without-pip", path], check=True)
+        target = ["--python", path / "bin" / "python"]
+        # `cargo xtask` leaves uv out if it would bypass the index of pip.
+        tool = ["uv", "--system-certs", "pip", "install", *target] if find_spec("uv") else ["pip", *target, "install"]
+        subprocess.run([sys.executable, "-m", *tool, "--quiet", "--no-deps", "--requirement", packages], check=True)
+
+    return directory(name, f"{Path(python).resolve()}\n{packages.read_text()}", install)
 
 
 def debian(name: str, *packages: str) -> Path:
@@ -112,7 +131,7 @@ def jar(group: str, name: str, version: str) -> Path:
     artifact = f"{group}:{name}:{version}"
 
     def install(path: Path) -> None:
-        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy", f"-Dartifact={artifact}"]
+        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy", f"-Dartifact={artifact}"]
         subprocess.run([required("mvn"), "--batch-mode", "--quiet", *copy, f"-DoutputDirectory={path}"], check=True)
 
     return directory(name, artifact, install) / f"{name}-{version}.jar"
@@ -122,7 +141,7 @@ def maven_archive(name: str, artifact: str) -> Path:
     """Returns a directory with the files of an archive from Maven, given as `GROUP:NAME:VERSION:TYPE:CLASSIFIER`."""
 
     def install(path: Path) -> None:
-        unpack = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:unpack", f"-Dartifact={artifact}"]
+        unpack = ["org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack", f"-Dartifact={artifact}"]
         command = [required("mvn"), "--batch-mode", "--quiet", *unpack, f"-DoutputDirectory={path}"]
         subprocess.run(command, cwd=path, check=True)
 
@@ -137,7 +156,7 @@ def jars(name: str, *artifacts: str) -> Path:
 
     def install(path: Path) -> None:
         (path / "pom.xml").write_text(f"<project>{project}</project>")
-        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", "-DincludeScope=runtime"]
+        copy = ["org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", "-DincludeScope=runtime"]
         subprocess.run([required("mvn"), "--batch-mode", "--quiet", *copy], cwd=path, check=True)
 
     return directory(name, " ".join(artifacts), install) / "target/dependency"

@@ -100,7 +100,7 @@ def follow(trained, tmp_path):
 def test_go(follow, tmp_path):
     go = installed.go(ROOT / "examples/go")
     if not go:
-        pytest.skip("skip[no-go]: the example needs Go 1.26, or micromamba to install it")
+        pytest.skip("skip[no-go]: the example needs Go 1.27, or micromamba to install it")
     protoc = tmp_path / "bin/protoc"
     protoc.parent.mkdir()
     protoc.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m grpc_tools.protoc "$@"\n')

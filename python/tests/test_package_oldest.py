@@ -1,17 +1,16 @@
-"""The package works with exactly the lower bounds of its dependencies. They are in a directory of their own."""
+"""The package works with the oldest Python that it supports, and exactly the lower bounds of its dependencies."""
 
-import os
+import shutil
 import subprocess
-import sys
-from pathlib import Path
-
-import pytest
 import tomllib
+
+import installed
+import pytest
 from packaging.requirements import Requirement
 from packaging.version import Version
 from program import DEADLINE_S, ROOT, binary, environment
 
-PACKAGES = Path(sys.prefix, "oldest")
+PINS = ROOT / "python/requirements-oldest.txt"
 
 
 def versions(requirements: list[str], operator: str) -> dict[str, list[Version]]:
@@ -21,17 +20,17 @@ def versions(requirements: list[str], operator: str) -> dict[str, list[Version]]
 
 def test_the_pins_are_the_lower_bounds():
     bounds = versions(tomllib.loads((ROOT / "python/pyproject.toml").read_text())["project"]["dependencies"], ">=")
-    pins = versions((ROOT / "python/requirements-oldest.txt").read_text().splitlines(), "==")
+    pins = versions(PINS.read_text().splitlines(), "==")
     assert {name: pins.get(name) for name in bounds} == bounds
 
 
 def test_the_main_paths_work_with_the_lower_bounds():
-    if not (PACKAGES / "pyarrow").exists():
-        pytest.skip("skip[no-oldest-packages]: `cargo xtask python` installs them for Python 3.11 and 3.12")
-    paths = os.pathsep.join([str(PACKAGES), str(ROOT / "python")])
-    variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=paths)
+    if not shutil.which("micromamba"):
+        pytest.skip("skip[no-oldest-packages]: their Python is fetched with micromamba")
+    python = installed.python_environment("oldest-packages", installed.oldest_python(), PINS) / "bin/python"
+    variables = environment(LINEATE_BIN=str(binary()), PYTHONPATH=str(ROOT / "python"))
     # The fixtures of the other tests need a later PyArrow.
-    command = [sys.executable, "-m", "pytest", "--noconftest", "-o", "filterwarnings=", "tests/oldest_packages.py"]
+    command = [python, "-m", "pytest", "--noconftest", "-o", "filterwarnings=", "tests/oldest_packages.py"]
     ended = subprocess.run(
         command, cwd=ROOT / "python", env=variables, capture_output=True, text=True, timeout=DEADLINE_S
     )

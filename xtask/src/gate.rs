@@ -463,7 +463,7 @@ fn tests_of(context: &Context, tiers: &[Tier]) -> Result<Outcome, Error> {
 
 fn site(context: &Context) -> Result<Outcome, Error> {
     if !python::exists(&context.root) {
-        let reason = "skip[no-python3]: no python3 of 3.11 or later with the venv module".to_owned();
+        let reason = "skip[no-python3]: no python3 of 3.14 or later with the venv module".to_owned();
         return Ok(Outcome::Skipped { reason });
     }
     process::show(process::in_directory(&context.root, "python3").arg("python/docs/build_site.py"))?;
@@ -472,7 +472,7 @@ fn site(context: &Context) -> Result<Outcome, Error> {
 
 fn python_tests(context: &Context, tier: Tier, usual: &[&str]) -> Result<Outcome, Error> {
     if !python::exists(&context.root) {
-        let reason = "skip[no-python3]: no python3 of 3.11 or later with the venv module".to_owned();
+        let reason = "skip[no-python3]: no python3 of 3.14 or later with the venv module".to_owned();
         return Ok(Outcome::Skipped { reason });
     }
     python::prepare(&context.root)?;

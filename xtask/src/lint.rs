@@ -15,8 +15,8 @@ use crate::{Error, process, python, tree::Tree};
 pub const UNCHECKED: &str = "xtask/unchecked.txt";
 const PACKAGE: &str = "python/lineate/";
 /// The oldest and the newest Python that the package supports.
-const PACKAGE_PYTHONS: [&str; 2] = ["3.10", "3.14"];
-const BIOME: &str = "@biomejs/biome@2.6.11";
+const PACKAGE_PYTHONS: [&str; 2] = ["3.12", "3.15"];
+const BIOME: &str = "@biomejs/biome@2.6.13";
 
 /// The files that each check gets.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -23,7 +23,7 @@ pub(crate) struct CargoTool {
 pub(crate) const CARGO_DENY: CargoTool =
     CargoTool { name: "cargo-deny", version: "0.19.0", is_in_conda_forge: true };
 pub(crate) const CARGO_SEMVER_CHECKS: CargoTool =
-    CargoTool { name: "cargo-semver-checks", version: "0.51.0", is_in_conda_forge: false };
+    CargoTool { name: "cargo-semver-checks", version: "0.52.0", is_in_conda_forge: false };
 
 /// What the client of Kafka is compiled with. It is C, but its `configure` fails without a compiler of C++.
 pub(crate) const FOR_THE_BUILD: &[Package] = &[

@@ -13,21 +13,22 @@ use crate::{Error, process, programs, tiers::Tier};
 /// The pinned packages.
 const REQUIREMENTS: &str = "python/requirements.txt";
 /// Packages that need other releases, complete lists, and the directories in which tests find them.
-const APART: [(&str, &str); 4] = [
+const APART: [(&str, &str); 3] = [
     ("python/requirements-duckdb.txt", ".venv/duckdb"),
     ("python/requirements-dbt.txt", ".venv/dbt"),
     // Feast stores functions, and takes for a library what is in a directory of this name.
     ("python/requirements-feast.txt", ".venv/feast/site-packages"),
-    ("python/requirements-oldest.txt", ".venv/oldest"),
 ];
 /// The packages that heavy tests compare with, and their own environment.
 const HEAVY: (&str, &str) = ("python/requirements-heavy.txt", ".venv/heavy");
 /// Installs packages faster than pip.
-const UV: &str = "uv==0.13.15";
+const UV: &str = "uv==0.14.1";
 /// Writes the flights of 2013 for tests and benchmarks.
 const PREPARE_FLIGHTS: &str = "examples/flights/prepare.py";
 /// The directory with the flights, unless `LINEATE_FLIGHTS` names another one.
 pub const FLIGHTS: &str = ".venv/flights";
+/// Names the Python that all pinned packages have builds for.
+const PYTHON_VERSION: &str = ".python-version";
 /// The environment.
 const ENVIRONMENT: &str = ".venv";
 /// Its Python.
@@ -37,7 +38,7 @@ const STAMP: &str = ".venv/requirements.txt";
 /// Most processes that run tests at a time. Each takes some hundred megabytes.
 const MOST_WORKERS: usize = 8;
 /// The arguments with which a Python succeeds if the pinned packages run on it.
-pub const IS_USABLE: &[&str] = &["-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"];
+pub const IS_USABLE: &[&str] = &["-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 14))"];
 
 /// Whether there is a Python that can make the environment.
 pub fn exists(root: &Path) -> bool {
@@ -58,6 +59,7 @@ pub fn prepare(root: &Path) -> Result<(), Error> {
         wanted += &read(root, requirements)?;
     }
     wanted += &read(root, PREPARE_FLIGHTS)?;
+    wanted += &read(root, PYTHON_VERSION)?;
     if read(root, STAMP).is_ok_and(|made_from| made_from == wanted) {
         return Ok(());
     }

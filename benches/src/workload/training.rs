@@ -160,7 +160,7 @@ async fn take(bench: &Bench, job: &Job, method: Method) -> Result<Taken> {
         if let Some(store) = &store {
             let output = server.beside().join("created.parquet");
             taken.command_s.push(store.create(job, &output)?);
-            of_command = Some(Summary::of(&output)?).filter(|_| job.name == "W1");
+            of_command = (job.name == "W1").then_some(Summary::of(&output)?);
             remove_output(&output)?;
         }
         if let Ok(interpreter) = &bench.python {

@@ -75,7 +75,7 @@ fn find_python(root: &Path) -> Option<PathBuf> {
     let found = python::prepare(root).expect("the environment can be made");
     if found.is_none() {
         let _ =
-            writeln!(std::io::stderr(), "skip[no-python3]: no python3 of 3.11 or later with the venv module");
+            writeln!(std::io::stderr(), "skip[no-python3]: no python3 of 3.14 or later with the venv module");
     }
     found
 }

@@ -115,7 +115,7 @@ impl Client {
             mode: at.and_then(|at| at.mode).map(|mode| mode.to_string()).unwrap_or_default(),
             max_staleness_us: u64::try_from(self.max_staleness.as_micros()).unwrap_or(u64::MAX),
             // Without staleness every answer is current, so none can go back in time.
-            seen_us: Some(seen_us).filter(|_| !self.max_staleness.is_zero() && seen_us > i64::MIN),
+            seen_us: (!self.max_staleness.is_zero() && seen_us > i64::MIN).then_some(seen_us),
             known_schema: known.as_ref().map_or(0, |known| known.id),
         };
         if request.encoded_len() > limits::MESSAGE_BYTES {

@@ -32,7 +32,7 @@ impl Parts {
 
     /// Their names, or `None` for all rows.
     pub fn names(self) -> Option<Vec<&'static str>> {
-        Some(self.select(SPLIT_PARTS).collect()).filter(|_| self != Self::default())
+        (self != Self::default()).then(|| self.select(SPLIT_PARTS).collect())
     }
 
     /// How many rows they had when the set was made.

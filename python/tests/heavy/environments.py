@@ -3,9 +3,7 @@
 import os
 import subprocess
 import sys
-import venv
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
 
 import installed
@@ -13,6 +11,8 @@ import installed
 ROOT = Path(__file__).parents[3]
 # `NAME.txt` has all packages of an environment, pinned: what is named, an empty line, then what that needs.
 LISTS = Path(__file__).parent / "tools"
+# These tools, or what they need, do not run on the Python of the tests.
+ON_OLDEST_PYTHON = {"drift", "kserve", "mlserver", "pydeequ", "tensorflow"}
 # With these, no tool reports that it is used, or asks for its newest release.
 SILENT = {
     "DO_NOT_TRACK": "true",
@@ -51,13 +51,5 @@ class Environment:
 
 def environment(name):
     """Makes the environment if it is missing, or its list has changed."""
-    packages = LISTS / f"{name}.txt"
-
-    def install(directory):
-        venv.create(directory, symlinks=True)
-        python = ["--python", directory / "bin" / "python"]
-        # `cargo xtask` leaves uv out if it would bypass the index of pip.
-        tool = ["uv", "--system-certs", "pip", "install", *python] if find_spec("uv") else ["pip", *python, "install"]
-        subprocess.run([sys.executable, "-m", *tool, "--quiet", "--no-deps", "--requirement", packages], check=True)
-
-    return Environment(installed.directory(name, packages.read_text(), install))
+    python = installed.oldest_python() if name in ON_OLDEST_PYTHON else sys.executable
+    return Environment(installed.python_environment(name, python, LISTS / f"{name}.txt"))

@@ -376,7 +376,7 @@ impl Case {
         // Created times must count also where the shape does not expect them.
         let shape =
             if identity == Identity::TextAndInteger { Shape::without_created_times } else { Shape::new };
-        let shape = shape(&windows, Some(&Schema::new(fields)).filter(|_| identity != Identity::Row));
+        let shape = shape(&windows, (identity != Identity::Row).then_some(&Schema::new(fields)));
         let inputs = windows.inputs().iter().map(|input| -> ArrayRef {
             let kept =
                 events.iter().map(|event| Some(event).filter(|event| event.online || input.filter.is_none()));
@@ -669,7 +669,7 @@ fn history(random: &mut Random, rows: usize, duration: i64, has_odd_floats: bool
             Some(earlier) => (earlier.rank.event_time.0, earlier.id),
             None => (random.below(duration), Some(random.below(200)).filter(|id| *id >= 10)),
         };
-        let created = Some(time + random.delay(duration)).filter(|_| random.below(10) != 0);
+        let created = (random.below(10) != 0).then_some(time + random.delay(duration));
         let commit = time + random.delay(duration) - random.delay(duration);
         let ordinal = if random.below(30) == 0 { row + (1 << 40) } else { row };
         let clock_correction = if random.below(10) == 0 { random.below(5) - 2 } else { 0 };
@@ -691,9 +691,9 @@ fn history(random: &mut Random, rows: usize, duration: i64, has_odd_floats: bool
             visible_at: time.max(created.unwrap_or(time)).max(commit + clock_correction),
             deleted: random.below(10) == 0,
             id,
-            amount: Some(amount).filter(|_| random.below(8) != 0),
-            items: Some(random.below(7) as i32 - 3).filter(|_| random.below(10) == 0),
-            shop: Some("x".repeat(random.below(60) as usize)).filter(|_| random.below(8) != 0),
+            amount: (random.below(8) != 0).then_some(amount),
+            items: (random.below(10) == 0).then_some(random.below(7) as i32 - 3),
+            shop: (random.below(8) != 0).then_some("x".repeat(random.below(60) as usize)),
             online: random.below(3) == 0,
         });
     }

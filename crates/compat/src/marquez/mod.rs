@@ -252,7 +252,7 @@ const fn state(state: RunState) -> &'static str {
 fn run_json(id: &str, state: &str, began: &str, changed: &str) -> Value {
     json!({
         "id": id, "state": state, "createdAt": began, "startedAt": began, "updatedAt": changed,
-        "endedAt": Some(changed).filter(|_| !matches!(state, "NEW" | "RUNNING")),
+        "endedAt": (!matches!(state, "NEW" | "RUNNING")).then_some(changed),
         "args": {}, "facets": {},
     })
 }

@@ -238,7 +238,7 @@ impl Event<'_> {
                 state != RunState::Running && is_later()
             }
         };
-        Some(state).filter(|_| is_next)
+        is_next.then_some(state)
     }
 }
 

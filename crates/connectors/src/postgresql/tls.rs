@@ -155,7 +155,7 @@ fn certificates(option: &str, file: &Path) -> Result<Vec<CertificateDer<'static>
 
 fn check_dates(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
     let parsed = Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let validity = parsed.tbs_certificate.validity;
+    let validity = parsed.tbs_certificate().validity();
     match now.as_secs() {
         now if now < validity.not_before.to_unix_duration().as_secs() => Err(CertificateError::NotValidYet),
         now if now > validity.not_after.to_unix_duration().as_secs() => Err(CertificateError::Expired),
@@ -165,5 +165,5 @@ fn check_dates(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError
 
 fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
     let parsed = Certificate::from_der(certificate).ok()?;
-    parsed.tbs_certificate.subject_public_key_info.to_der().ok().map(SubjectPublicKeyInfoDer::from)
+    parsed.tbs_certificate().subject_public_key_info().to_der().ok().map(SubjectPublicKeyInfoDer::from)
 }

@@ -40,7 +40,7 @@ impl Budget {
             let total = used.checked_add(amount)?;
             (total <= self.limit || used == 0).then_some(total)
         };
-        self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, grant).ok()?;
+        self.used.try_update(Ordering::AcqRel, Ordering::Acquire, grant).ok()?;
         Some(Permit { budget: Arc::clone(self), amount })
     }
 }

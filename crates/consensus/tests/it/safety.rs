@@ -116,10 +116,10 @@ fn a_new_leader_with_a_late_clock_goes_on_above_the_times_of_the_old() {
     let mut cluster = Cluster::new(3, 1);
     cluster.recover();
     let old = cluster.leader().unwrap();
-    for position in 0..3 {
+    for (position, peer) in cluster.peers.iter_mut().enumerate() {
         if position != old {
             // Further behind than the ceiling reaches ahead: no caller would wait for such a clock.
-            cluster.peers[position].skew_us = -60_000_000;
+            peer.skew_us = -60_000_000;
         }
     }
     let last = cluster.peers[old].history.last_time().unwrap();

@@ -30,7 +30,7 @@ struct State {
 impl DiskSpace for Holding {
     fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
         let down = |left: usize| left.checked_sub(1);
-        if self.countdown.fetch_update(Ordering::SeqCst, Ordering::SeqCst, down) == Ok(1) {
+        if self.countdown.try_update(Ordering::SeqCst, Ordering::SeqCst, down) == Ok(1) {
             let mut state = self.state.lock().expect("whole");
             state.is_held = true;
             drop(self.changed.wait_while(state, |state| !state.is_let_go).expect("whole"));

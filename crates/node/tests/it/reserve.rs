@@ -112,7 +112,7 @@ struct Filling(AtomicU64);
 impl DiskSpace for Filling {
     fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
         let down = |left: u64| left.checked_sub(1);
-        let has_room = self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, down).is_ok();
+        let has_room = self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, down).is_ok();
         Ok(if has_room { PLENTY } else { limits::RESERVED_DISK_BYTES })
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct KeyRows {
 #[derive(Debug)]
 struct Others {
     /// The rows before the last one, in ascending order. Usually this is the one that the last write replaced.
-    rows: SmallVec<[PackedRow; 1]>,
+    rows: SmallVec<PackedRow, 1>,
     /// From this time on the winner is unknown, because there were too many rows.
     until: TimestampUs,
 }

@@ -95,7 +95,7 @@ impl Session {
     pub(super) fn has_room_for(&self, keys: &[EntityKey]) -> bool {
         let bytes: usize = keys.iter().map(|key| size_of::<EntityKey>() + key.as_bytes().len()).sum();
         let add = |before: usize| Some(before + bytes).filter(|all| *all <= KEY_BYTES);
-        self.key_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        self.key_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// The names that a call returns. Without a host there are none, and the process is about to end. Blocks.

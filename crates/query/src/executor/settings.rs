@@ -61,7 +61,7 @@ pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
     tempfile::env::override_temp_dir(&setup.directory)
         .map_err(|_| Error::internal("a process has two executors"))?;
     let disk = DiskManagerBuilder::default()
-        .with_max_spill_merge_fan_in((memory_bytes / threads.get() / MERGED_FILE_BYTES).max(2))
+        .with_max_spill_merge_fan_in((memory_bytes / threads / MERGED_FILE_BYTES).max(2))
         .with_mode(DiskManagerMode::OsTmpDirectory);
     // An error about memory names the operators that use most of it.
     let shown = NonZeroUsize::MIN.saturating_add(2);

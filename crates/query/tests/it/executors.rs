@@ -65,7 +65,8 @@ fn restart(store: &mut Store, query: Duration, resources: Resources) {
 #[test]
 fn one_executor_answers_many_queries() {
     if env::var_os(IS_EXECUTOR).is_some() {
-        lineate_query::execute();
+        // The host does not read the exit code.
+        let _ = lineate_query::execute();
         return;
     }
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {

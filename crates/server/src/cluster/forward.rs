@@ -50,6 +50,10 @@ impl Forwarder {
     }
 
     /// Passes a request on to the leader and returns its answer. Returns the request if it is to be answered here.
+    #[expect(
+        clippy::result_large_err,
+        reason = "most requests are handed back, and a box would cost each an allocation"
+    )]
     pub(crate) async fn pass_on(&self, request: Request) -> Result<Response, Request> {
         let answered_by = routes::at(request.uri().path()).answered_by;
         if answered_by == AnsweredBy::Asked {
@@ -82,6 +86,7 @@ impl Forwarder {
     }
 
     /// Returns a request when this node may answer it, or the reason why it cannot.
+    #[expect(clippy::result_large_err, reason = "as for `pass_on`")]
     async fn answer_here(
         &self,
         request: Request,

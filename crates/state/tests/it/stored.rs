@@ -354,7 +354,7 @@ fn missing_pair_is_an_error() {
     assert_eq!(rows.len(), 3, "a part for each write");
     let last_entry = keys(b'q').pop().expect("there are entries");
     let mut lines = String::new();
-    for key in rows.into_iter().chain([b'n', b'c'].into_iter().flat_map(keys)).chain([last_entry]) {
+    for key in rows.into_iter().chain(b"nc".iter().copied().flat_map(keys)).chain([last_entry]) {
         let (letter, mut without, mut back) = (char::from(key[0]), KvBatch::new(), KvBatch::new());
         without.delete(key.clone());
         back.put(key.clone(), kv.get(TREE, &key).expect("reads").expect("is there"));

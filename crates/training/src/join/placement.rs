@@ -127,7 +127,7 @@ mod tests {
             let mut column = placement.distribute(memory);
             for part in answered.chunks(12_345) {
                 let nulls: NullBuffer = part.iter().map(|label| *label % 50 > 0).collect();
-                let nulls = Some(&nulls).filter(|_| factor > 1);
+                let nulls = (factor > 1).then_some(&nulls);
                 column.add(part.iter().map(|label| u64::from(*label) * factor), nulls);
             }
             let mut found = vec![None; labels];

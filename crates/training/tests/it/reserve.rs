@@ -26,7 +26,7 @@ struct Looks(Arc<AtomicU64>);
 
 impl DiskSpace for Looks {
     fn available_bytes(&self, _: &Path) -> lineate_storage::Result<u64> {
-        let left = self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |looks| looks.checked_sub(1));
+        let left = self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, |looks| looks.checked_sub(1));
         Ok(left.map_or(0, |_| u64::MAX))
     }
 }

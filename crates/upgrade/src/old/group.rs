@@ -120,7 +120,7 @@ impl Beginning {
             Times { commit: time(&mut input)?, ceiling: time(&mut input)?, closed: time(&mut input)? };
         let chain = Hash::from_bytes(input.array()?);
         let checkpoint_bytes = u64::from_le_bytes(input.array()?);
-        let checkpoint = Some(Hash::from_bytes(input.array()?)).filter(|_| checkpoint_bytes > 0);
+        let checkpoint = (checkpoint_bytes > 0).then_some(Hash::from_bytes(input.array()?));
         let position = LogPosition { index: state.cut.index, term: state.cut.term, chain };
         (checkpoint.is_some() || position.index == FOUNDING_INDEX).then_some(Self {
             times,

@@ -81,7 +81,7 @@ impl HotTable {
     /// Empties a shard of the copies of each table, unless that was done lately.
     fn turn_over(&self, now: TimestampUs) {
         let postpone = |due: i64| (due <= now.0).then(|| now.saturating_add(TURNOVER).0);
-        if self.next_turnover.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_err() {
+        if self.next_turnover.try_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_err() {
             return;
         }
         for history in self.histories().iter().filter(|history| history.read().copies.is_some()) {

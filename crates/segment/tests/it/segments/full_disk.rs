@@ -32,7 +32,7 @@ impl Write for FillingBlob {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = self
             .left
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(bytes.len() as u64));
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(bytes.len() as u64));
         taken.map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
         self.blob.write(bytes)
     }

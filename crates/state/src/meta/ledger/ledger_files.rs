@@ -75,7 +75,7 @@ impl LedgerFile {
         let before = place.checked_sub(1);
         let (at, count) = (before.unwrap_or(0), 1 + u64::from(before.is_some()));
         let ends = self.read(file, self.index_bytes + at * END_BYTES, count * END_BYTES)?;
-        let mut ends = ends.chunks_exact(END_BYTES as usize).map(number);
+        let mut ends = ends.as_chunks::<{ END_BYTES as usize }>().0.iter().copied().map(u64::from_le_bytes);
         let start = if before.is_some() { ends.next() } else { Some(0) };
         let range = start.zip(ends.next()).filter(|(start, end)| start <= end);
         let (start, end) = range.ok_or_else(|| self.damaged("its records are not in order"))?;
@@ -101,7 +101,7 @@ impl LedgerFile {
             sections.push(index.slice_ref(section));
             left = after;
         }
-        let hashes = left.chunks_exact(HASH_BYTES).filter_map(|hash| hash.try_into().ok());
+        let hashes = left.as_chunks::<HASH_BYTES>().0.iter().copied();
         Ok((sections, hashes.map(TreeHash::from_bytes).collect()))
     }
 

@@ -96,7 +96,7 @@ impl Spilled {
         if checksum_of(&bytes) != self.checksum {
             return Err(unreadable("its checksum does not match".into()));
         }
-        let commitments = bytes.chunks_exact(HASH_BYTES).filter_map(|hash| hash.try_into().ok());
+        let commitments = bytes.as_chunks::<HASH_BYTES>().0.iter().copied();
         Ok(commitments.map(Hash::from_bytes).collect())
     }
 }

@@ -49,7 +49,7 @@ pub(in crate::leaks) fn check(search: &mut LeakSearch<'_>, view: &ReadView<'_>, 
     let open: Vec<_> = rows.live_rows().map(|(_, row)| (row, periods.end_of(row.rank.event_time))).collect();
 
     // The name of the event time is not a part of a share.
-    let event_time = Some(&view.stored.event_time).filter(|_| !view.is_foreign);
+    let event_time = (!view.is_foreign).then_some(&view.stored.event_time);
     let counts = view.for_each_window(|window| rows.count_labels([window], open.iter().copied()));
     let affected = counts.into_iter().filter(|(_, labels)| search.labels.are_many(*labels));
     let column = event_time.map(|name| name.as_str());

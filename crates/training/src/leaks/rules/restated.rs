@@ -66,7 +66,7 @@ fn check_created_times(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &
     let Some(created_time) = &view.stored.created_time else { return };
     let early = rows.live_rows().filter_map(|(_, row)| Some((row, row.rank.created_time?)));
     let last_write = early.clone().map(|(row, _)| row.rank.commit_time).max();
-    let column = Some(created_time.as_str()).filter(|_| !view.is_foreign);
+    let column = (!view.is_foreign).then_some(created_time.as_str());
     let counts = view.for_each_window(|window| rows.count_labels([window], early.clone()));
     let hits = counts.into_iter().filter(|(_, labels)| *labels > 0).map(|(feature, labels)| RuleHit {
         written_at: last_write,

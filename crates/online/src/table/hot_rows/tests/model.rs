@@ -246,7 +246,7 @@ impl Store {
                 };
                 let expected = self.rows.iter().filter(counts).map(PackedRow::rank).max();
                 let found = match self.table.find_if(&[key], hash(&[key]), at, untouched) {
-                    CachedRow::Row(row) => Some(row.rank()).filter(|_| !row.is_nothing()),
+                    CachedRow::Row(row) => (!row.is_nothing()).then_some(row.rank()),
                     CachedRow::Nothing => None,
                     CachedRow::Unknown => {
                         unknown.extend((at == self.now).then_some(key));
