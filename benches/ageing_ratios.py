@@ -31,7 +31,7 @@ from ageing_server import (
     user_view,
 )
 
-NOW = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
+NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 REPEATS = 9
 # Enough for their mean to include compactions, and the packing of texts.
 MEASURED_LOADS = 256
@@ -112,7 +112,7 @@ def measure_loads(directory: Path, loads: int, versions: int, growth_s: float) -
 def measure_daily_work(server: MeasuredServer, view: str) -> Iterator[tuple[str, float]]:
     """Puts a model into production, and measures the work that must not depend on the number of loads."""
     # The labels must follow all loads, and the new rows must be within the window of the query.
-    now = datetime.datetime.now(datetime.timezone.utc)
+    now = datetime.datetime.now(datetime.UTC)
     yield "training set and model, ms", server.cost(lambda: server.promote(server.train(range(10), now))).processor_ms
     server.wait_until_idle(1.5)
     numbers = itertools.count()
@@ -215,7 +215,7 @@ def measure_quiet_sources(directory: Path, days: int) -> float:
         server.wait_for_scrubber()
         time.sleep(SOURCE_PERIOD_S / 2)
         server.wait_until_idle(1)
-        began = datetime.datetime.now(datetime.timezone.utc)
+        began = datetime.datetime.now(datetime.UTC)
         cost = server.cost(time.sleep, SOURCE_PERIOD_S)
         passed = server.count(f"check_results__history WHERE checked_at > '{began.isoformat()}' AND state = 'passed'")
         assert passed >= SOURCES, f"only {passed} checks have passed meanwhile"

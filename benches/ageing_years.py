@@ -30,7 +30,7 @@ from ageing_server import (
     user_view,
 )
 
-START = datetime.datetime(2020, 1, 6, tzinfo=datetime.timezone.utc)
+START = datetime.datetime(2020, 1, 6, tzinfo=datetime.UTC)
 USERS = 100
 # One request a day, and one plain erasure.
 ERASED_A_WEEK = 8

@@ -17,7 +17,7 @@ import sys
 import tempfile
 import time
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import lineate
@@ -50,7 +50,7 @@ class CommandCost:
 def people(customers: int) -> pa.Table:
     """The right rows. The key of a customer is the position of its row."""
     values = dict(zip(FEATURES, np.random.default_rng(1).random((len(FEATURES), customers)), strict=True))
-    at = pa.repeat(datetime(2024, 1, 1, tzinfo=timezone.utc), customers)
+    at = pa.repeat(datetime(2024, 1, 1, tzinfo=UTC), customers)
     return pa.table({"id": np.arange(customers), "at": at, **values})
 
 

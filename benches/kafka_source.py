@@ -45,7 +45,7 @@ PATIENCE_S = 600
 # Longer than a message waits for others of its commit.
 PAUSE_S = 0.12
 LOOKUP_PAUSE_S = 0.001
-START = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+START = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 PARTS = ("json", "formats", "against")
 
 

@@ -42,9 +42,9 @@ fn build_kind(opt_level: &str) -> &'static str {
     if opt_level == "0" {
         return "unoptimised";
     }
-    // `PROFILE` also says "release" for a profile that inherits from it. This path ends in PROFILE/build/PACKAGE/out.
+    // `PROFILE` also says "release" for a profile that inherits from it. This path ends in PROFILE/build/PACKAGE/HASH/out.
     let output = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    let is_release = output.ancestors().nth(3).is_some_and(|profile| profile.ends_with("release"));
+    let is_release = output.ancestors().nth(4).is_some_and(|profile| profile.ends_with("release"));
     if !is_release || opt_level != "3" || is_profile_overridden() {
         return "custom";
     }

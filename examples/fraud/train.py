@@ -3,7 +3,7 @@
 import argparse
 import pickle
 import tempfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import lineate
@@ -96,7 +96,7 @@ def decide(store: lineate.Store, model: RandomForestClassifier, cards: range) ->
 
 def load_bad_file(store: lineate.Store, model: RandomForestClassifier) -> lineate.Load:
     """Loads a file with wrong times, makes decisions, and only then replaces the file. Returns the bad load."""
-    cards, now = range(1, 51), datetime.now(timezone.utc)
+    cards, now = range(1, 51), datetime.now(UTC)
     with tempfile.TemporaryDirectory() as directory:
         faulty, repaired = Path(directory, "report.parquet"), Path(directory, "repaired.parquet")
         pd.DataFrame(simulator.late_report(cards, now, is_faulty=True)).to_parquet(faulty)
@@ -130,7 +130,7 @@ def main() -> None:
     parser.add_argument("--store", default="store", help="the directory of the store")
     parser.add_argument("--cards", type=int, default=2_000, help="how many cards to simulate")
     options = parser.parse_args()
-    history = pd.DataFrame(simulator.payments(options.cards, end=datetime.now(timezone.utc)))
+    history = pd.DataFrame(simulator.payments(options.cards, end=datetime.now(UTC)))
     with lineate.open(options.store) as store:
         store.apply(payments, by_card, by_merchant, service)
         model = train(store, history)

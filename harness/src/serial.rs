@@ -33,7 +33,10 @@ impl Serial {
             // The Python tests lock the program under test, and may run at the same time.
             let shared = env::var_os("LINEATE_BIN").and_then(|lineate| File::open(lineate).ok());
             let file = shared.unwrap_or_else(|| {
-                File::create(program.with_file_name("serial-tests.lock")).expect("creates the lock")
+                // Each test program has a directory of its own, somewhere below this one.
+                let builds = program.ancestors().find(|directory| directory.ends_with("build"));
+                let beside = builds.unwrap_or(&program);
+                File::create(beside.with_file_name("serial-tests.lock")).expect("creates the lock")
             });
             file.lock().expect("takes the lock");
             Arc::new(file)

@@ -6,11 +6,10 @@ import datetime
 import functools
 from collections.abc import Iterable
 from types import UnionType
-from typing import Any, TypeVar
+from typing import Any
 
 from .errors import InvalidError, WrongTypeError
 
-_Class = TypeVar("_Class", bound=type)
 _Single = str | int | float | datetime.timedelta | None
 """Where the server expects text, it also takes a number."""
 
@@ -51,7 +50,7 @@ def check_values(definition: object, name: str, kinds: type | UnionType, expecte
             )
 
 
-def needing_windows(function: _Class) -> _Class:
+def needing_windows[Class: type](function: Class) -> Class:
     """Makes the class of an aggregate say how to write a missing `over`, which stays required in its signature."""
     initialise = vars(function)["__init__"]
 

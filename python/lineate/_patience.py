@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import time
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _upload
 from ._change import Change
@@ -20,8 +20,6 @@ DOWN_S = 300.0
 """How long it waits while no node accepts requests."""
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 8.0
-
-_Result = TypeVar("_Result")
 
 
 def is_busy(error: LineateError) -> bool:
@@ -65,7 +63,7 @@ def in_turn(connection: Connection, turn: int, preferred: Sequence[int] = ()) ->
     return rotated(preferred) + rotated([node for node in range(len(connection.addresses)) if node not in preferred])
 
 
-def patiently(attempt: Callable[[int], _Result], nodes: Sequence[int], down_s: float = DOWN_S) -> _Result:
+def patiently[Result](attempt: Callable[[int], Result], nodes: Sequence[int], down_s: float = DOWN_S) -> Result:
     """Tries something that can be repeated on one node after the other, until one is neither busy nor unavailable."""
     patience = _Patience(down_s)
     while True:
@@ -80,7 +78,7 @@ def patiently(attempt: Callable[[int], _Result], nodes: Sequence[int], down_s: f
         patience.wait(errors)
 
 
-def when_not_busy(attempt: Callable[[], _Result]) -> _Result:
+def when_not_busy[Result](attempt: Callable[[], Result]) -> Result:
     """Repeats an ordinary request while the server is busy. It has its own retries for all else."""
     patience = _Patience(DOWN_S)
     while True:

@@ -116,7 +116,7 @@ def unsendable(value: Any, advice: str | None = None) -> WrongTypeError:
 
 def _in_utc(time: datetime.datetime) -> datetime.datetime:
     try:
-        return time.astimezone(datetime.timezone.utc)
+        return time.astimezone(datetime.UTC)
     except OverflowError:
         raise unsendable(time, "in UTC, it is outside of the years 1 to 9999") from None
 

@@ -6,7 +6,7 @@ import dataclasses
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import pyarrow as pa
 
@@ -27,7 +27,6 @@ _PREDICTIONS = pa.schema(
     }
 )
 _UNDECIDED = _PREDICTIONS.append(pa.field("reason", pa.string()))
-_Read = TypeVar("_Read", "ExplainedFeature", "Explanation")
 
 
 @dataclass(frozen=True)
@@ -291,6 +290,6 @@ def _table(predictions: Any) -> pa.Table:
     return pa.table(columns, schema=_UNDECIDED)
 
 
-def _read(kind: type[_Read], document: dict[str, Any]) -> _Read:
+def _read[Read: (ExplainedFeature, Explanation)](kind: type[Read], document: dict[str, Any]) -> Read:
     """Ignores what later servers add. What earlier servers lack keeps its default."""
     return kind(**{field.name: document[field.name] for field in dataclasses.fields(kind) if field.name in document})

@@ -6,7 +6,7 @@ import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
@@ -22,7 +22,7 @@ from .training_set import TrainingSetFacts, _Part
 if TYPE_CHECKING:
     from .aio import AsyncRows
 
-Source: TypeAlias = "str | View | Aggregates | TrainingSetFacts | Rows | AsyncRows[Rows]"
+type Source = str | View | Aggregates | TrainingSetFacts | Rows | AsyncRows[Rows]
 """Rows that the store has: a training set, a view, the name of a table, or a query."""
 
 _TABLE = re.compile(r"(?:(?P<kind>view|dataset):)?(?:(?P<project>\w+)[/.])?(?P<name>\w+(?:@\w+)?)")

@@ -12,7 +12,7 @@ import pandas as pd
 
 CUSTOMERS = 200
 TRAINED, SERVED, FAULTY = range(-30, -10), range(-8, 1), (-5, -4)
-TODAY = datetime.datetime.now(datetime.timezone.utc).replace(hour=0, minute=0, second=0, microsecond=0)
+TODAY = datetime.datetime.now(datetime.UTC).replace(hour=0, minute=0, second=0, microsecond=0)
 ODD_REGION = "<b>north</b> | *x*"
 
 GATE = """

@@ -2,7 +2,7 @@
 
 import asyncio
 import multiprocessing
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from uuid import UUID
 
@@ -17,7 +17,7 @@ import pyarrow.parquet as pq
 import pytest
 from program import ROOT, serving
 
-START = datetime(2024, 1, 1, tzinfo=timezone.utc)
+START = datetime(2024, 1, 1, tzinfo=UTC)
 LABELS = {"k": [1, 2], "event_timestamp": [START + timedelta(hours=1)] * 2}
 VALUES = {
     "bool": True,

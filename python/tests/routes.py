@@ -19,7 +19,7 @@ import pyarrow as pa
 import pyarrow.flight as flight
 import stock
 
-EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
+EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 TIME = "event_timestamp"
 ODD_FLOATS = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 

@@ -306,7 +306,7 @@ def self_signed(directory):
     from cryptography.hazmat.primitives.asymmetric import ec
 
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=test")
-    now, day = datetime.datetime.now(datetime.timezone.utc), datetime.timedelta(days=1)
+    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
     unsigned = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - day, now + day)
     hosts = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(HOST))])
     certificate = unsigned.add_extension(hosts, critical=False).sign(key, hashes.SHA256())

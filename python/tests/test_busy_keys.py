@@ -28,7 +28,7 @@ views:
 services: [{name: s, features: ["stats.*"]}]
 """
 SUMMARIZED = "{name: n, count: '*', over: [2d, 30d]}, {name: took, sum: cents, over: [2d, 30d]}"
-EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
+EPOCH = datetime.datetime.fromtimestamp(0, datetime.UTC)
 
 
 class Sales:
@@ -149,7 +149,7 @@ def test_the_plan_says_what_large_keys_need(tmp_path, more, says):
 
 
 def test_all_entities_of_windows_are_those_with_an_event_that_counts(tmp_path):
-    day, first_day = datetime.timedelta(days=1), datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+    day, first_day = datetime.timedelta(days=1), datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
     kinds = ("bool", "int64", "uint64", "string", "bytes", "date", "timestamp", "uuid")
     keys = ", ".join(f"{{name: k_{kind}, type: {kind}}}" for kind in kinds)
 

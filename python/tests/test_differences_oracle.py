@@ -1,6 +1,6 @@
 """Loads of differences, against a plain model: a view answers like its source and the rows that came from elsewhere."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from itertools import product
 from pathlib import Path
 from random import Random
@@ -23,7 +23,7 @@ Rows = dict[tuple[int, int, int], int]
 
 
 def at(hour: int) -> datetime:
-    return datetime(2024, 1, 1, tzinfo=timezone.utc) + timedelta(hours=hour)
+    return datetime(2024, 1, 1, tzinfo=UTC) + timedelta(hours=hour)
 
 
 def table(rows: Rows) -> pa.Table:

@@ -14,7 +14,7 @@ import pytest
 from program import Lineate, serving
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
-D1, D2, D3 = (datetime.datetime(2024, 1, day, tzinfo=datetime.timezone.utc) for day in (1, 2, 3))
+D1, D2, D3 = (datetime.datetime(2024, 1, day, tzinfo=datetime.UTC) for day in (1, 2, 3))
 TIME = pa.timestamp("us", "UTC")
 COLUMNS = pa.schema({"id": "int64", "ts": TIME, "known": TIME, "pid": "string", "n": "int64", "__deleted": "bool"})
 ENTITIES = """project: main
@@ -66,7 +66,7 @@ def test_releasing_everything_gives_what_no_rule_would_have(shared, identity):
     chance, held, free = random.Random(identity), Payments(shared, identity), Payments(shared, identity)
     free.define(10_000)
     for step in range(9):
-        rows, now = [], datetime.datetime.now(datetime.timezone.utc)
+        rows, now = [], datetime.datetime.now(datetime.UTC)
         for _ in range(150):
             pid, known = chance.choice(["a", "a", "b", None]), chance.choice([D1, D2, None, now])
             deleted = identity != "row" and pid is not None and chance.random() < 0.15
@@ -95,7 +95,7 @@ def test_a_replaced_row_does_not_take_its_later_duplicate_with_it(shared):
 def test_a_correction_wins_that_was_known_before_the_release_and_arrives_after_it(shared):
     pay = Payments(shared)
     pay.push(row(2000, known=None))
-    correction = row(20, known=datetime.datetime.now(datetime.timezone.utc))
+    correction = row(20, known=datetime.datetime.now(datetime.UTC))
     pay.release()
     pay.push(correction)
     assert pay.amounts() == [20]
@@ -266,7 +266,7 @@ def test_rows_that_an_earlier_release_held_are_released_once(place):
         archive.extractall(place.directory, filter="data")
     with serving(place.directory) as server, lineate.connect(server.address) as store:
         store.apply(held_before.definitions(10_000), yes=True, quiet=True)
-        before_release = datetime.datetime.now(datetime.timezone.utc)
+        before_release = datetime.datetime.now(datetime.UTC)
         for view, known in [("summed", before_release), ("served", None)]:
             said = str(server.client.json("fill", view, "--from", f"{view}_held")["notices"])
             assert "stay held" in said and ("revision 1" in said) == (view == "served")

@@ -10,7 +10,7 @@ import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import lineate
@@ -48,7 +48,7 @@ def test_two_targets_have_no_gaps_across_restarts(tmp_path: Path) -> None:
                 fill(server.client)
             with lineate.connect(server.address) as store:
                 for _ in range(8):
-                    times = [datetime(2024, 1, 1, tzinfo=timezone.utc)] * len(keys)
+                    times = [datetime(2024, 1, 1, tzinfo=UTC)] * len(keys)
                     store.push("v", {"k": keys, "ts": times, "x": [values.getrandbits(60) for _ in keys]})
             server.client.json("backup", target)
             assert Lineate(tmp_path, ()).json("backup", "list", target)["gaps"] == []
@@ -146,7 +146,7 @@ def test_a_small_server_takes_eight_loads_at_once(tmp_path: Path, monkeypatch: p
 def test_the_hashes_of_a_training_set_do_not_depend_on_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # The features of these labels fill most of a window.
     features = {f"x{number}": "int64" for number in range(200)}
-    view, day = lineate.View("v", lineate.Entity("e", {"k": "int64"}), features), datetime.now(timezone.utc)
+    view, day = lineate.View("v", lineate.Entity("e", {"k": "int64"}), features), datetime.now(UTC)
     labels, shown = {"k": list(range(60_000)), "event_timestamp": [day] * 60_000}, []
     for name in ("large", "small"):
         with serving(tmp_path) as server, lineate.connect(server.address) as store:

@@ -1,7 +1,7 @@
 """A model of `lineate.aio` is taken wherever a model is."""
 
 import asyncio
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import lineate
 
@@ -9,7 +9,7 @@ import lineate
 def test_an_awaited_model_is_looked_up_and_promoted(opened):
     view = lineate.View("usage", lineate.Entity("customer", {"id": "int64"}), {"amount": "float64"})
     opened.apply(view, lineate.Service("churn", [view]), quiet=True)
-    time = datetime(2024, 1, 1, tzinfo=timezone.utc)
+    time = datetime(2024, 1, 1, tzinfo=UTC)
     opened.push(view, {"id": 7, "event_timestamp": time, "amount": 1.5})
     seen = opened.training_set([{"id": 7, "event_timestamp": time.replace(day=2)}], "churn", mode="event")
     opened.register_model("churn", datasets=[seen])

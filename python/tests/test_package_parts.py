@@ -37,7 +37,7 @@ services:
     request: [{name: amount, type: float64}]
     on_demand: [{name: ratio, expression: amount / card_stats__usual_1d}]
 """
-NOW = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0)
+NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 DAY = datetime.timedelta(days=1)
 BUSY = "too many loads, joins or verifications (limit 8); retry later"
 THING = lineate.Entity("thing", {"id": "int64"})
@@ -362,7 +362,7 @@ def test_the_settings_of_spark_are_restored_after_the_last_job():
 def test_buckets_are_those_of_the_format():
     page = (ROOT / "docs/formats/key.md").read_text()
     expected = [int(bucket) for bucket in re.findall(r" 01[0-9a-f]+ +(\d+)$", page, re.M)]
-    noon = datetime.datetime(2013, 6, 1, 12, tzinfo=datetime.timezone.utc)
+    noon = datetime.datetime(2013, 6, 1, 12, tzinfo=datetime.UTC)
     keys = [{"bool": [True]}, {"int64": [0]}, {"int64": [-1]}, {"string": ["JFK"]}, {"string": ["JFK", "LAX"]}]
     keys += [{"string": ["a\0b"]}, {"bytes": [b"\0\xff"]}, {"date": [noon.date()]}, {"timestamp": [noon]}]
     keys += [{"uuid": [str(uuid.UUID(bytes=b"0123456789abcdef"))]}]

@@ -9,7 +9,7 @@ import pytest
 from lineate import Rule
 from program import Lineate
 
-NOW = datetime.datetime.now(datetime.timezone.utc)
+NOW = datetime.datetime.now(datetime.UTC)
 BUYER = lineate.Entity("buyer", {"buyer_id": "int64"})
 RULES = [
     Rule("positive", "amount >= 0", "reject"),
@@ -83,7 +83,7 @@ def test_erasing_a_person_reaches_held_rows(shared, tmp_path):
 
 def test_fresh_is_a_check_of_its_view(shared):
     view = sales(shared, "timely", fresh="2h")
-    now = datetime.datetime.now(datetime.timezone.utc)
+    now = datetime.datetime.now(datetime.UTC)
     shared.push(view, sale(1, time=now))
     report = shared.check(view)
     assert report and report.passed and repr(report).endswith("1 passed")

@@ -20,7 +20,7 @@ from routes import Routes
 
 pytestmark = pytest.mark.filterwarnings("ignore:no label found a row", "ignore:.*labels have no features")
 
-NOON = datetime.datetime(2024, 1, 1, 12, tzinfo=datetime.timezone.utc)
+NOON = datetime.datetime(2024, 1, 1, 12, tzinfo=datetime.UTC)
 NAIVE = NOON.replace(tzinfo=None)
 NAMES = (f"v{number}" for number in itertools.count())
 FORMS = {
@@ -103,7 +103,7 @@ def test_a_dictionary_keeps_nan_for_floats_and_says_so(shared, form):
             assert math.isnan(shared.training_set(data(name), service).to_arrow()[name][0].as_py())
 
 
-class Tier(str, enum.Enum):
+class Tier(str, enum.Enum):  # noqa: UP042 (its `str` differs from its value)
     GOLD = "gold"
 
 
@@ -280,7 +280,7 @@ def test_a_prediction_is_logged_with_the_values_that_the_lookup_used(shared, dat
 
 
 FIRST_TIME, LAST_TIME = (
-    time.replace(tzinfo=datetime.timezone.utc) for time in (datetime.datetime.min, datetime.datetime.max)
+    time.replace(tzinfo=datetime.UTC) for time in (datetime.datetime.min, datetime.datetime.max)
 )
 
 

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sys
 import zipfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import cbor2
 import lineate
@@ -19,7 +19,7 @@ from shop import ask
 from test_evidence import opened as in_browser
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
-TIME = datetime(2024, 1, 1, tzinfo=timezone.utc)
+TIME = datetime(2024, 1, 1, tzinfo=UTC)
 PARTS, ROWS = 4, 20
 
 

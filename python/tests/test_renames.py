@@ -1,13 +1,13 @@
 """`was` in a view whose previous version has both the old and the new name."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import lineate
 import pytest
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
-ROW = {"id": 1, "ts": datetime(2024, 1, 1, tzinfo=timezone.utc)}
+ROW = {"id": 1, "ts": datetime(2024, 1, 1, tzinfo=UTC)}
 
 
 def define(store: lineate.Store, *features: str, rules: str = "") -> str:

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 SEED = int(os.environ.get("LINEATE_SEED", "1"))
 REPLAY = f"repeat it with LINEATE_SEED={SEED}"
 ROWS = 24
-UTC = datetime.timezone.utc
+UTC = datetime.UTC
 UTC_US = pa.timestamp("us", "UTC")
 NOON = datetime.datetime(2024, 1, 1, 12, tzinfo=UTC)
 ENTITY = lineate.Entity("thing", {"id": "int64"})

@@ -29,7 +29,7 @@ EVENTS = "identity: [number],"
 
 
 def time(second):
-    return datetime.datetime.fromtimestamp(START_MS / 1000 + second, datetime.timezone.utc)
+    return datetime.datetime.fromtimestamp(START_MS / 1000 + second, datetime.UTC)
 
 
 def row(key, amount, second=0, number=1, **more):
@@ -386,7 +386,7 @@ def test_a_delayed_deletion_is_trained_as_it_is_served(topic, changes):
             topic.change("c", 1, after=row(key, 5))
             topic.change("d", deleted_at, before=row(key, 5))
     topic.wait()
-    labels = [{"id": key, "event_timestamp": datetime.datetime.now(datetime.timezone.utc)} for key in (1, 2)]
+    labels = [{"id": key, "event_timestamp": datetime.datetime.now(datetime.UTC)} for key in (1, 2)]
     trained = topic.store.training_set(labels, "s").to_arrow().sort_by("id")["v__amount"].to_pylist()
     assert trained == topic.served(1, 2) == [None, 5]
 

@@ -11,7 +11,7 @@ import pytest
 from deltalake import DeltaTable, write_deltalake
 from followed import Followed, store_with
 
-AT = dt.datetime(2024, 3, 1, tzinfo=dt.timezone.utc)
+AT = dt.datetime(2024, 3, 1, tzinfo=dt.UTC)
 FEED = {"delta.enableChangeDataFeed": "true"}
 N = {"n": "int64"}
 
@@ -369,7 +369,7 @@ def test_an_erased_event_stays_out_with_a_later_time(lake):
     with lake.follow("shifted", N | {"event": "string"}, identity=["event"]) as view:
         view.wait()
         view.erase(9031)
-        now = dt.datetime.now(dt.timezone.utc)
+        now = dt.datetime.now(dt.UTC)
         lake.write("shifted", rows({9031: 2}, event=["new"], at=[now]))
         lake.table("shifted").update({"at": f"'{now.isoformat()}'"}, predicate="event = 'old'")
         assert view.history("event") == [("new",)]

@@ -1,6 +1,6 @@
 """A watched file has two versions of an event with a delay, and only one states its created time."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import deltalake
 import pyarrow as pa
@@ -46,7 +46,7 @@ def test_an_earlier_correction_loses(lake, distance):  # noqa: F811
 @pytest.mark.parametrize("distance", [0, FAR])
 def test_a_table_goes_on_with_the_later_version(lake, distance):  # noqa: F811
     name, times = f"table{distance}", pa.timestamp("us", "UTC")
-    january, february, march = (datetime(2024, month, 1, tzinfo=timezone.utc) for month in (1, 2, 3))
+    january, february, march = (datetime(2024, month, 1, tzinfo=UTC) for month in (1, 2, 3))
 
     def append(*rows):
         ids, known, values = zip(*rows, strict=True)

@@ -193,7 +193,7 @@ def test_a_restored_row_expires_in_an_idle_mirror(lake, origin):  # noqa: F811
         else:
             pq.write_table(table, lake.directory / "idle.parquet")
 
-    now = dt.datetime.now(dt.timezone.utc)
+    now = dt.datetime.now(dt.UTC)
     source = {"connection": "lake", origin: "idle" if origin == "delta" else "idle.parquet", "changes": "mirror"}
     older = rows({1: 10}, at=[now - dt.timedelta(hours=1, seconds=-10)])
     write(pa.concat_tables([older, rows({1: 11}, at=[now])]))
@@ -203,7 +203,7 @@ def test_a_restored_row_expires_in_an_idle_mirror(lake, origin):  # noqa: F811
         assert view.values("n", [1]) != [11]
         # Waiting for the source would make it look.
         while lake.store.get(view.name, {"id": [1]}).to_dict()[f"{view.name}__n"] != [None]:
-            assert dt.datetime.now(dt.timezone.utc) < now + dt.timedelta(seconds=50)
+            assert dt.datetime.now(dt.UTC) < now + dt.timedelta(seconds=50)
             sleep(0.1)
 
 
@@ -287,7 +287,7 @@ def test_an_erased_event_that_moves_to_a_new_file_is_left_out(lake):  # noqa: F8
     with Followed(lake.store, "resent", source, N, identity=["n"], created_time="known") as view:
         view.wait()
         view.erase(-72)
-        now = dt.datetime.now(dt.timezone.utc)
+        now = dt.datetime.now(dt.UTC)
         put(2, 11, now, now)
         assert not view.wait().doubt
         put(3, 10, now, AT)
@@ -303,7 +303,7 @@ def test_an_erased_event_that_moves_in_its_file_is_a_doubt(lake):  # noqa: F811
         view.erase(-71)
         pq.write_table(rows({-71: 10, 2: 20}), path)
         assert not view.wait().doubt
-        pq.write_table(rows({-71: 10, 2: 20}, at=[dt.datetime.now(dt.timezone.utc), AT]), path)
+        pq.write_table(rows({-71: 10, 2: 20}, at=[dt.datetime.now(dt.UTC), AT]), path)
         assert "an erased key" in (view.wait().doubt or "")
 
 

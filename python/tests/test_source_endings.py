@@ -187,7 +187,7 @@ def test_a_write_with_an_erased_second_key_warns_of_the_earlier_version(lake, wr
 
 @pytest.mark.parametrize("is_number", [False, True], ids=["timestamp", "number"])
 def test_a_table_ends_a_state_that_was_dated_hours_ahead(lake: Lake, is_number: bool) -> None:  # noqa: F811
-    start = datetime.datetime.now(datetime.timezone.utc)
+    start = datetime.datetime.now(datetime.UTC)
 
     def write(*states: tuple[int, int]) -> None:
         times = [(key, start + datetime.timedelta(hours=hours)) for key, hours in states]

@@ -68,7 +68,7 @@ class World:
         self.web = web
 
     def send(self, key, value, **options):
-        sent_at = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+        sent_at = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
         self.producer.produce("orders", value, key, partition=0, timestamp=int(sent_at.timestamp()) * 1000, **options)
 
     def follow(self, definitions=DEFINITIONS, **source):

@@ -18,7 +18,7 @@ from source_servers import kafka  # noqa: F401
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
-DAY = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+DAY = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 # A view has the name of its topic.
 DEFINITIONS = """
 project: main

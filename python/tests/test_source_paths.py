@@ -18,7 +18,7 @@ from test_source_postgresql import connection_to
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
-DAY = datetime.datetime(2024, 1, 1, tzinfo=datetime.timezone.utc)
+DAY = datetime.datetime(2024, 1, 1, tzinfo=datetime.UTC)
 
 
 class WithPaths(Followed):

@@ -13,7 +13,7 @@ import pytest
 from followed import Followed, store_with
 from source_servers import postgresql  # noqa: F401
 
-UTC = dt.timezone.utc
+UTC = dt.UTC
 KEYS = "id int8, at timestamptz DEFAULT now()"
 SNAPSHOTS = {"from": {"at": "__timestamp"}}
 TENTH_32 = struct.unpack("f", struct.pack("f", 0.1))[0]

@@ -312,7 +312,7 @@ def test_a_pattern_that_never_matched_fails_the_check_and_an_emptied_directory_d
 
 def test_a_source_feeds_windows_and_a_derived_view_that_do_not_fit_into_the_cache(world):
     store, keys = world.store, list(range(200))
-    now = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(hours=1)
+    now = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=1)
     computed = """
 project: shop
 views:
@@ -367,7 +367,7 @@ def test_a_correction_without_a_created_time_wins_and_a_renamed_file_does_not_un
 def test_a_retried_file_does_not_replace_its_correction(world):
     store = world.store
     # Its writer's clock is far ahead.
-    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)), datetime.datetime(2100, 1, 1, tzinfo=datetime.timezone.utc))
+    put(world.inbox, "fixed/old.csv", csv((1, 1), (2, -2)), datetime.datetime(2100, 1, 1, tzinfo=datetime.UTC))
     store.apply(watching("fixed", rules=[lineate.Rule("positive", "amount >= 0", "reject")]), quiet=True)
     store.wait_for_source("fixed", DEADLINE_S)
     store.push("fixed", {"id": 1, "at": DAY, "amount": 10})
@@ -382,7 +382,7 @@ def test_a_retried_file_does_not_replace_its_correction(world):
 
 def test_each_version_of_a_file_is_loaded_at_its_time_traced_and_withdrawn(world):
     store = world.store
-    january, february, march = (datetime.datetime(2024, month, 2, tzinfo=datetime.timezone.utc) for month in (1, 2, 3))
+    january, february, march = (datetime.datetime(2024, month, 2, tzinfo=datetime.UTC) for month in (1, 2, 3))
     put(world.inbox, "prices/old.csv", csv((9, 90)), january)
     put(world.inbox, "prices/a.csv", csv((1, 10)), february)
     prices = watching("prices", {"known": "source", "since": "2024-02-01"}, created_time="known_at")

@@ -4,7 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import lineate
 import pytest
@@ -14,7 +14,7 @@ from routes import Routes
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 PRODUCTS = lineate.View("products", lineate.Entity("product", {"id": "int64"}), {"price": "int64"}, event_time="")
-LONG_AGO = datetime(1950, 5, 13, tzinfo=timezone.utc)
+LONG_AGO = datetime(1950, 5, 13, tzinfo=UTC)
 DRIVERS = """driverId,driverRef,code,dob,nationality
 1,hamilton,HAM,1985-01-07,British
 2,michael,MSC,1969-01-03,German
@@ -47,7 +47,7 @@ def prices(store: lineate.Store, name: str, at: datetime | None = None) -> list[
 def test_only_the_first_load_reaches_earlier_labels(shared):
     define(shared, "changing")
     shared.ingest("changing", rows(1))
-    between = datetime.now(timezone.utc)
+    between = datetime.now(UTC)
     with pytest.warns(lineate.DataWarning, match="count from now on"):
         shared.ingest("changing", rows(2, 3))
     assert prices(shared, "changing") == [2, 3]
@@ -55,7 +55,7 @@ def test_only_the_first_load_reaches_earlier_labels(shared):
     assert prices(shared, "changing") == [1, 3]
     assert shared.ingest("changing", rows(1)) == 0
     shared.push("changing", rows(4))
-    assert prices(shared, "changing") == prices(shared, "changing", datetime.now(timezone.utc)) == [4, 3]
+    assert prices(shared, "changing") == prices(shared, "changing", datetime.now(UTC)) == [4, 3]
     assert prices(shared, "changing", LONG_AGO) == prices(shared, "changing", between) == [1, None]
     assert {change.kind for change in shared.plan(shared.view("changing")).changes} == {"unchanged"}
 
@@ -152,7 +152,7 @@ def test_a_row_that_is_read_and_pushed_back_changes_no_earlier_label(shared):
     define(shared, "edited")
     shared.ingest("edited", rows(1, 2))
     shared.push("edited", rows(3))
-    between = datetime.now(timezone.utc)
+    between = datetime.now(UTC)
     first, second = shared.sql("SELECT * FROM edited ORDER BY id").to_arrow().to_pylist()
     with pytest.warns(lineate.DataWarning, match="count from now on"):
         shared.push("edited", [first | {"price": 9, "__deleted": False}, second | {"__deleted": True}])

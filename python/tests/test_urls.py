@@ -3,7 +3,7 @@
 import json
 import random
 import re
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import deltalake
 import lineate
@@ -18,7 +18,7 @@ from test_object_stores import azure
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 THING = lineate.Entity("thing", {"id": "int64"})
-TIME = datetime(2024, 1, 1, tzinfo=timezone.utc)
+TIME = datetime(2024, 1, 1, tzinfo=UTC)
 
 
 class Bucket:

@@ -3,7 +3,7 @@
 import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -71,7 +71,7 @@ def test_second_keys_after_a_crash_and_an_erasure(tmp_path: Path) -> None:
         assert column(store, "SELECT id FROM paid_held") == [9]
         server.client.json("erase", "--entity", "card=1", "--order", "ticket", "--yes")
         assert sales(store) == [2, 4]
-        store.training_set([{"shop_id": 7, "at": datetime.now(timezone.utc)}], "sales", time="at", name="set")
+        store.training_set([{"shop_id": 7, "at": datetime.now(UTC)}], "sales", time="at", name="set")
         server.client.json("dataset", "certify", "set", "--output", "certificate")
         server.client.verified()
 
@@ -96,7 +96,7 @@ def test_large_files_in_two_versions_without_a_created_time(tmp_path: Path) -> N
         store.apply(DEFINITIONS.replace("n, type: int64", "n, type: float64", 1), quiet=True, yes=True)
         files = {name: [(key, 7, n) for key in range(n, 300_000, 3)] for n, name in enumerate(["a", "bad", "c"])}
         loaded = load(store, tmp_path, "plain", **files)
-        labels = [{"id": key, "at": datetime.now(timezone.utc)} for key in range(3)]
+        labels = [{"id": key, "at": datetime.now(UTC)} for key in range(3)]
         with pytest.warns(lineate.DataWarning, match="in mode known"):
             store.withdraw(loaded, file="bad.csv", yes=True)
         for service in ("plain@v1", "plain@v2"):

@@ -4,7 +4,7 @@ import json
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -60,11 +60,11 @@ def lake(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lake]:
 
 @pytest.mark.parametrize(("name", "settings"), [("states", {}), ("events", {"identity": []})])
 def test_other_files_keep_their_known_times(lake: Lake, name: str, settings: dict[str, Any]) -> None:
-    before = datetime.now(timezone.utc)
+    before = datetime.now(UTC)
     lake.put(name, a={1: 10, 4: 40}, bad={2: 2000}, c={3: 30})
     with lake.follow(name, created_time="known", **settings) as view:
         load = lake.last_load(view)
-        loaded = datetime.now(timezone.utc)
+        loaded = datetime.now(UTC)
         (lake.directory / name / "c.csv").unlink()
         lake.put(name, a={1: 11})
         view.wait()
@@ -121,11 +121,11 @@ def test_a_correction_with_a_delay_keeps_its_time(lake: Lake) -> None:
     lake.put("late", first={1: 10})
     with lake.follow("late", created_time="at + 1d") as view:
         view.wait()
-        before = datetime.now(timezone.utc)
+        before = datetime.now(UTC)
         with view.paused():
             lake.put("late", a={1: 11, 3: 30}, bad={2: 2000})
         load = lake.last_load(view)
-        loaded = datetime.now(timezone.utc)
+        loaded = datetime.now(UTC)
         lake.store.withdraw(load, file="bad.csv", yes=True)
         assert lake.trained(view, [1, 2, 3], before) == [10, None, 30]
         assert lake.trained(view, [1, 2, 3], loaded) == [11, None, 30]
@@ -181,4 +181,4 @@ def test_a_correction_does_not_take_the_time_that_the_bad_file_states(lake: Lake
         assert view.values("n", [1]) == [2000]
         lake.store.withdraw(lake.last_load(view), file="bad.csv", yes=True)
         assert view.values("n", [1]) == [11]
-        assert lake.trained(view, [1], datetime(2024, 3, 1, tzinfo=timezone.utc)) == [10]
+        assert lake.trained(view, [1], datetime(2024, 3, 1, tzinfo=UTC)) == [10]

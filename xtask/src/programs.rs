@@ -51,8 +51,10 @@ pub(crate) fn build_lineate(root: &Path) -> Result<PathBuf, Error> {
 #[doc(hidden)]
 pub fn build_in_own_profile(root: &Path) -> Result<PathBuf, Error> {
     let own = env::current_exe().unwrap_or_default();
-    // A test program is one level deeper, in `deps`.
-    let is_in = |profile| own.ancestors().skip(1).take(2).any(|directory| directory.ends_with(profile));
+    // A program is in PROFILE, and a test program in PROFILE/build/PACKAGE/HASH/out.
+    let mut directories = own.ancestors().skip(1);
+    let directory = directories.next().filter(|own| !own.ends_with("out")).or_else(|| directories.nth(3));
+    let is_in = |profile| directory.is_some_and(|directory| directory.ends_with(profile));
     if is_in("release") {
         build_optimised(root)
     } else if is_in("debug") {

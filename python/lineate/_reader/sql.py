@@ -118,7 +118,7 @@ class SqlTable:
 
     def _column(self, name: str, values: Sequence[Any], feature_type: str) -> pa.Array:
         if name in self._in_utc:
-            values = [one.replace(tzinfo=datetime.timezone.utc) if _is_time(one) else one for one in values]
+            values = [one.replace(tzinfo=datetime.UTC) if _is_time(one) else one for one in values]
         return column(name, values, feature_type)
 
 

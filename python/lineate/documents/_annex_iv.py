@@ -54,7 +54,7 @@ def write(facts: Facts) -> Document:
         "This is a draft along the nine points of Annex IV of Regulation (EU) 2024/1689, the AI Act. It is incomplete, "
         "and makes no claim of conformity. The tables repeat what the store has recorded about one model, and the "
         "marked parts are for people to write. Work from the official text, which asks for more than these hints.",
-        f"Written at {shown_time(datetime.datetime.now(datetime.timezone.utc))}. {facts.ledger}",
+        f"Written at {shown_time(datetime.datetime.now(datetime.UTC))}. {facts.ledger}",
     ]
     if left_out := facts.shown.detail.related_left_out + facts.shown.detail.moves_left_out:
         notes.append(f"{left_out:,} related records were too many to read, and are left out.")

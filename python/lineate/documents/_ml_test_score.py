@@ -58,7 +58,7 @@ _Passed = tuple[str, str, Watched]
 
 def write(facts: Facts) -> Document:
     """Scores each test."""
-    now = datetime.datetime.now(datetime.timezone.utc)
+    now = datetime.datetime.now(datetime.UTC)
     earned: dict[str, tuple[float, str, str]] = {}
     for approval in facts.approvals:
         if found := _NOTE.match(approval.note):

@@ -9,7 +9,7 @@ import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
@@ -34,8 +34,6 @@ _ROWS_CHANGED = re.compile(
     r"stage failure: (A shuffle map stage with|Task with) indeterminate|failure: cannot rollback"
 )
 """How it ends the job then, unless it can repeat all tasks that have read the former rows."""
-
-_Result = TypeVar("_Result")
 
 
 def check_types(store: object, *, spark: object = NotImplemented, frame: object = NotImplemented) -> None:
@@ -173,7 +171,7 @@ def rows_changed() -> ConflictError:
     )
 
 
-def results(frame: DataFrame, work: Callable[[Iterator[pa.RecordBatch]], list[_Result]]) -> list[_Result]:
+def results[Result](frame: DataFrame, work: Callable[[Iterator[pa.RecordBatch]], list[Result]]) -> list[Result]:
     """What a function returns for all partitions, in their order. Spark keeps only one attempt for each.
 
     The function gets the columns under other names.

@@ -7,7 +7,7 @@ import queue
 import secrets
 import threading
 from collections.abc import Iterator
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pyarrow as pa
@@ -60,7 +60,7 @@ def accepted(request, secret: str):
     # The package makes up an id and a time if an event has none.
     assert event.get_id() == document["id"] == request.headers["webhook-id"]
     assert event.get_time() == datetime.fromisoformat(document["time"])
-    assert abs(datetime.now(timezone.utc) - event.get_time()) < timedelta(seconds=2 * DEADLINE_S)
+    assert abs(datetime.now(UTC) - event.get_time()) < timedelta(seconds=2 * DEADLINE_S)
     assert (event.get_specversion(), event.get_datacontenttype()) == ("1.0", "application/json")
     assert event.get_type() == f"dev.lineate.check.{event.get_data()['state']}"
     return event

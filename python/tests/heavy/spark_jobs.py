@@ -481,7 +481,7 @@ def test_equal_partitions_are_all_loaded_and_a_name_is_loaded_once(spark, store)
     assert (first, again, again.already_loaded, again.node) == (4, 0, True, first.node)
     assert lineate.spark.ingest(store, "payments", equal, once="tuesday") == 4
     assert lineate.spark.ingest(store, "payments", equal.limit(0)) == 0
-    at = datetime.datetime(2024, 1, 1, 1, tzinfo=datetime.timezone.utc)
+    at = datetime.datetime(2024, 1, 1, 1, tzinfo=datetime.UTC)
     found = store.get("fraud", {"card_id": "c", "merchant_id": 1, "amount": 1.0}, at=at, mode="event")
     assert found.to_arrow()["merchant_stats__paid_1d"].to_pylist() == [16]
 

@@ -92,7 +92,7 @@ def test_documents_maps_structs_and_early_times_are_written_as_they_are(tmp_path
     store.apply([shop, sales(client, tmp_path / "none", is_pushed=True, **types)])
     if client == "remote":
         store = repository(tmp_path, address, {"type": "remote", "path": f"http://{address}"})
-    born = [datetime.datetime(year, 5, 1, tzinfo=datetime.timezone.utc) for year in (1965, 1971)]
+    born = [datetime.datetime(year, 5, 1, tzinfo=datetime.UTC) for year in (1965, 1971)]
     documents = [{"a": [1, None]}, "text"]
     rows = {"shop_id": [1, 2], "ts": NOW, "born": born, "doc": [json.dumps(one) for one in documents]}
     store.write_to_online_store(client, pd.DataFrame(rows | {"tags": [{"a": "b"}] * 2, "place": [{"floor": 3}] * 2}))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import sys
 from argparse import Namespace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from ... import __version__
@@ -34,8 +34,8 @@ def run(options: Namespace) -> bool:
     # An earlier report must not be taken for that of a run which fails.
     (output / "report.json").unlink(missing_ok=True)
     report, root, since_us = Report(options.accept), root_of(options.repository), to_us(options.since)
-    since = None if since_us is None else datetime.fromtimestamp(0, timezone.utc) + timedelta(microseconds=since_us)
-    if since and since > datetime.now(timezone.utc):
+    since = None if since_us is None else datetime.fromtimestamp(0, UTC) + timedelta(microseconds=since_us)
+    if since and since > datetime.now(UTC):
         raise InvalidError("`--since` is in the future, so no rows would be compared")
     labels = LabelFile(options.labels) if options.labels else None
     directory = None if ":" in options.store else Path(options.store).resolve()

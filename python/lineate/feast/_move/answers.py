@@ -25,7 +25,7 @@ from .labels import TIME, Label, LabelFile, sampled
 from .origin import Origin
 from .report import KINDS, Subject
 from .rows import SAMPLED_EVENTS, RowCheck
-from .values import UTC, as_float32, canonical, distance, is_null, values_of
+from .values import TIMESTAMP, as_float32, canonical, distance, is_null, values_of
 
 _NUMBER = "lineate_label"
 _MOST_PAIRS = 2_000_000
@@ -245,7 +245,7 @@ class AnswerCheck:
         return found
 
     def _historical(self, selection: Selection, features: Any, sent: dict[str, Any], labels: list[Label]) -> Answers:
-        times = pa.array([label.time_us for label in labels], UTC)
+        times = pa.array([label.time_us for label in labels], TIMESTAMP)
         frame = pa.table({**sent, TIME: times, _NUMBER: range(len(labels))}).to_pandas(coerce_temporal_nanoseconds=True)
         table = self.origin.store.get_historical_features(frame, features, full_feature_names=True).to_arrow()
         numbers = table[_NUMBER].to_pylist()

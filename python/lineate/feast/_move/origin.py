@@ -6,7 +6,7 @@ import copy
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -18,14 +18,14 @@ from ...errors import InvalidError, NotFoundError, UnsupportedError
 from ..repository import file_schema
 from ..sources import times_of
 from ..translation import NO_ENTITY, declared_type
-from .values import UTC
+from .values import TIMESTAMP
 
 RANGE_VALUES = 2_000_000
 """About so many values are copied and compared at once."""
 _LIST_VALUES = 256
 """What a list counts, since its length is not known before it is read."""
-_EARLIEST = datetime(1, 1, 2, tzinfo=timezone.utc)
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EARLIEST = datetime(1, 1, 2, tzinfo=UTC)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MARGIN = timedelta(days=1)
 """More than the offset of any time zone."""
 
@@ -97,7 +97,7 @@ class Origin:
                 raise InvalidError(f"{rows[time].null_count} rows have no `{time}`; correct the source")
             for bound, is_inside in ((start, pc.greater_equal), (end, pc.less)):
                 if bound:
-                    rows = rows.filter(is_inside(times_of(rows[time]), pa.scalar(bound, UTC)))
+                    rows = rows.filter(is_inside(times_of(rows[time]), pa.scalar(bound, TIMESTAMP)))
             yield Range(start, end, rows.replace_schema_metadata(), f"{number} of {len(starts)}")
 
     def _covering(self, view: Any, start: datetime | None, end: datetime | None, since: datetime | None) -> pa.Table:
@@ -106,7 +106,7 @@ class Origin:
             rows = self._rows(view, start, end)
             times = times_of(rows[_in_source(view, view.batch_source.timestamp_field)])
             # Each bound but `since` is the time of a row, so a shifted range lacks one of them.
-            if all(pc.any(pc.equal(times, pa.scalar(bound, UTC))).as_py() for bound in (start, end) if bound):
+            if all(pc.any(pc.equal(times, pa.scalar(bound, TIMESTAMP))).as_py() for bound in (start, end) if bound):
                 return rows
         return self._rows(view, start and max(start, _EARLIEST) - _MARGIN, end and end + _MARGIN)
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 import json
 import math
 from ctypes import c_float
-from datetime import date, datetime, time, timezone
+from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
 import pyarrow as pa
 
-UTC = pa.timestamp("us", "UTC")
+TIMESTAMP = pa.timestamp("us", "UTC")
 
 
 def values_of(column: Any, data_type: str) -> list[Any]:
@@ -43,11 +43,11 @@ def canonical(value: Any, data_type: str = "") -> Any:
         case set():
             return canonical(sorted(value))
         case datetime():
-            moment = value.astimezone(timezone.utc) if value.tzinfo else value
+            moment = value.astimezone(UTC) if value.tzinfo else value
             has_more_digits = getattr(moment, "nanosecond", 0)
-            return moment if has_more_digits else datetime.combine(moment.date(), moment.time(), timezone.utc)
+            return moment if has_more_digits else datetime.combine(moment.date(), moment.time(), UTC)
         case date():
-            return datetime.combine(value, time(), timezone.utc)
+            return datetime.combine(value, time(), UTC)
         case Decimal() if data_type.startswith("float") or not value.is_finite() or float(value) == value:
             return canonical(float(value))
         case Decimal():
