@@ -11,6 +11,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The number of `purge_delay` among the options of mimalloc 3.
 const PURGE_DELAY: c_int = 15;
+/// The number of `arena_purge_immediate_size`: blocks of that many KiB are returned without the delay.
+const UNDELAYED_KIB: c_int = 53;
 /// How long free memory is kept, in milliseconds.
 const KEPT_MS: c_long = 10_000;
 
@@ -26,6 +28,7 @@ unsafe extern "C" {
 /// Keeps free memory for longer, unless the environment variable `MIMALLOC_PURGE_DELAY` says how long.
 pub(crate) fn keep_free_memory() {
     mi_option_set_default(PURGE_DELAY, KEPT_MS);
+    mi_option_set_default(UNDELAYED_KIB, c_int::MAX.into());
 }
 
 #[cfg(test)]
@@ -40,6 +43,7 @@ mod tests {
             1_000,
             "mimalloc has other options, or its environment is set"
         );
+        assert_eq!(mi_option_get(UNDELAYED_KIB), 32 * 1024, "mimalloc has other options");
         keep_free_memory();
         assert_eq!(mi_option_get(PURGE_DELAY), KEPT_MS);
     }

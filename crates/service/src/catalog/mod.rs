@@ -1,6 +1,5 @@
 //! Definitions: applying, listing, searching and resolving them.
 
-mod any_case;
 mod apply;
 mod events;
 mod first_project;
@@ -13,6 +12,7 @@ pub mod search;
 pub(crate) mod sources;
 mod watches;
 pub(crate) mod yaml;
+mod yaml_forms;
 
 use std::sync::Arc;
 
@@ -39,6 +39,8 @@ pub use resolve::{
     tags_of_view, versions, view, view_named,
 };
 pub use yaml::project_of_file;
+#[doc(hidden)]
+pub use yaml_forms::ExactCase;
 
 /// Sets the project of names without one.
 ///

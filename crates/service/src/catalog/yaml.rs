@@ -7,7 +7,7 @@ use lineate_state::catalog::authored::Definitions;
 use lineate_types::{Name, limits};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::{any_case::AnyCase, python_errors};
+use super::{python_errors, yaml_forms::AnyCase};
 use crate::{Error, Result};
 
 /// The memory that the files of one request may take with their aliases expanded. The parser only limits each file.
@@ -78,6 +78,8 @@ fn parse<T: DeserializeOwned>(file: &DefinitionFile, expanded_bytes: Rc<Cell<usi
     }
     let yaml = file.yaml.strip_prefix('\u{feff}').unwrap_or(&file.yaml);
     let mut options = serde_saphyr::Options::default();
+    // Templates and JSON put numbers in quotes.
+    options.coerce_quoted_scalars = true;
     if let Some(budget) = &mut options.budget {
         // Any anchor may be used often. The number of values bounds what it expands to.
         budget.enforce_alias_anchor_ratio = false;
@@ -127,6 +129,19 @@ mod tests {
         let all = read(&files).expect("valid");
         assert_eq!((all.entities.len(), all.services.len()), (1, 1));
         assert_eq!(all.services.first().map(|service| service.features.len()), Some(3));
+    }
+
+    #[test]
+    fn blank_lists_are_empty_and_flags_can_have_quotes() {
+        let with = |blank: &str, flag: &str| {
+            let view = format!(
+                "- name: v\n  entity: e\n  features: [{{name: f, type: bool}}]\n  rules: {blank}\n  unique_ids: {flag}\n"
+            );
+            read(&[file("a.yaml", &format!("project: p\nservices: {blank}\nviews:\n{view}"))]).expect(blank)
+        };
+        for blank in ["", "~", "null"] {
+            assert_eq!(with(blank, "\"false\""), with("[]", "false"), "{blank}");
+        }
     }
 
     #[test]

@@ -284,7 +284,10 @@ pub(super) fn read(path: &Path) -> Result<File, Error> {
 fn from_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     let mut options = serde_saphyr::Options::default();
     options.with_snippet = !text.contains("connections") && !text.contains("client_secret");
-    serde_saphyr::from_str_with_options(text, options).map_err(|cause| cause.to_string())
+    // Templates put numbers in quotes, and so does JSON with the keys of `nodes`.
+    options.coerce_quoted_scalars = true;
+    let read = serde_saphyr::from_str_with_options(text, options);
+    read.map(|lineate_server::ExactCase(settings)| settings).map_err(|cause| cause.to_string())
 }
 
 fn parse(text: &str) -> Result<File, String> {
@@ -378,6 +381,29 @@ mod tests {
         let package = std::env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
         let path = Path::new(&package).join("../../schemas/settings.json");
         expect_test::expect_file![path].assert_eq(&format!("{:#}\n", schema.as_value()));
+    }
+
+    #[test]
+    fn blank_sections_are_empty() {
+        for blank in ["", "~", "null"] {
+            let text = format!("tls: {blank}\nalerts: {blank}\ncluster:\n  nodes: {blank}\n");
+            let File { tls, alerts, cluster, .. } = parse(&text).expect(blank);
+            assert!(tls.key.is_none() && alerts.is_empty() && cluster.nodes.is_empty(), "{blank}");
+        }
+    }
+
+    #[test]
+    fn numbers_and_flags_can_have_quotes() {
+        let text = r#"{"insecure": "true", "cluster": {"node": "1", "nodes": {"1": "a:1"}}}"#;
+        let File { insecure, cluster, .. } = parse(text).expect("valid");
+        assert_eq!((insecure, cluster.node), (Some(true), Some(1)));
+        assert_eq!(cluster.nodes, BTreeMap::from([(1, "a:1".to_owned())]));
+    }
+
+    #[test]
+    fn a_text_can_be_a_number_of_more_than_64_bits() {
+        let File { signing, .. } = parse("signing: {command: 123456789012345678901}").expect("valid");
+        assert_eq!(signing.command.as_deref(), Some("123456789012345678901"));
     }
 
     #[test]
