@@ -158,7 +158,9 @@ class Transformer:
                 return found
         except urllib.error.HTTPError as error:
             kind = InvalidError if error.code < 500 else UnavailableError
-            raise kind(f"the model refused the features: {error.read(1000).decode(errors='replace')}") from error
+            with error:
+                reason = error.read(1000).decode(errors="replace")
+            raise kind(f"the model refused the features: {reason}") from error
         except OSError as error:
             raise UnavailableError(f"the model at {self._predictor} does not answer: {error}") from error
 

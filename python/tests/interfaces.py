@@ -171,7 +171,8 @@ def _item(name: str, item: object) -> Iterator[str]:
         if issubclass(item, BaseException):
             yield from (f"{name} is {base.__name__}" for base in item.__mro__[1:-2])
         members = {member for base in ours for member in [*vars(base), *inspect.get_annotations(base)]}
-        for member in members:
+        # Python itself gives this one to dataclasses, from 3.13 on.
+        for member in members - {"__replace__"}:
             value = inspect.getattr_static(item, member, None)
             value = getattr(value, "__func__", value)
             if not member.startswith("_") or (member.endswith("__") and inspect.isfunction(value)):

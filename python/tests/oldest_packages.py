@@ -62,7 +62,7 @@ def test_the_pinned_releases_are_imported():
     pins = (ROOT / "python/requirements-oldest.txt").read_text()
     modules = {"grpcio": grpc, "protobuf": google.protobuf, "pyarrow": pa, "pandas": pd, "polars": pl}
     for name, module in modules.items():
-        assert f"\n{name}=={module.__version__};" in pins
+        assert f"\n{name}=={module.__version__}\n" in pins
 
 
 # Files with vectors are read in another way.

@@ -1,6 +1,7 @@
 """Sources in databases of SQLAlchemy: types, cursors, faults of drivers, and what the child process gets."""
 
 import contextlib
+import ctypes
 import datetime as dt
 import json
 import os
@@ -22,6 +23,8 @@ from warehouse_systems import reader_variables
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 PASSWORD, ENCODED_PASSWORD = "p@ss/w0rd", "p%40ss%2Fw0rd"
+# The number of this call of Linux, on all processors.
+PIDFD_OPEN = 434
 AT = "'2024-03-01T09:00:00Z'"
 N = {"n": "int64"}
 TIME = dt.datetime(2024, 1, 2, 3, 4, 5, 678901, dt.UTC)
@@ -81,7 +84,9 @@ class Warehouse:
         """Waits until a child has sent its rows and hangs. It must end after the block."""
         with open(os.open(self.directory / "hanging", os.O_RDWR), "rb", buffering=0) as pipe:
             assert select.select([pipe], [], [], DEADLINE_S)[0], "no child hangs"
-            child = os.pidfd_open(int(pipe.read(32)))
+            # Some builds of Python lack `os.pidfd_open`.
+            child = ctypes.CDLL(None).syscall(PIDFD_OPEN, int(pipe.read(32)), 0)
+            assert child >= 0, "the child has ended too early"
         yield
         assert select.select([child], [], [], DEADLINE_S)[0], "the child goes on"
         os.close(child)

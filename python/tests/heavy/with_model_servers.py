@@ -23,7 +23,7 @@ from sklearn.linear_model import LogisticRegression
 
 # The champion is held back so much that it is the worse one.
 CLASSIFIERS = {
-    alias: LogisticRegression(C=freedom).fit(FEATURES, CHURNED)
+    alias: LogisticRegression(alpha=1 / freedom).fit(FEATURES, CHURNED)
     for alias, freedom in (("champion", 0.01), ("challenger", 10))
 }
 ASKED = {"champion": list(range(63, -1, -1)), "challenger": list(range(0, 64, 2))}
