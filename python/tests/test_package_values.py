@@ -112,7 +112,11 @@ class Tier(str, enum.Enum):  # noqa: UP042 (its `str` differs from its value)
 @pytest.mark.parametrize(
     ("data_type", "values", "expected"),
     [
-        ("timestamp", [np.datetime64("1971-01-01T12:00", "ns"), np.datetime64("NaT", "us")], [NOON.replace(year=1971), None]),
+        (
+            "timestamp",
+            [np.datetime64("1971-01-01T12:00", "ns"), np.datetime64("NaT", "us")],
+            [NOON.replace(year=1971), None],
+        ),
         ("timestamp", [NOON.date(), NAIVE], [NOON.replace(hour=0), NOON]),
         ("list<timestamp>", [np.array([NAIVE], "datetime64[ns]")], [[NOON]]),
         ("date", [np.datetime64("2024-01"), np.datetime64("2024-01-01")], [NOON.date()] * 2),
