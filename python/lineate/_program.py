@@ -60,6 +60,8 @@ wait $server
 rm -f "$0/{_SOCKET}" "$0/{_SETTINGS}"
 rmdir "$0"
 """
+_owners: weakref.WeakValueDictionary[str, Server] = weakref.WeakValueDictionary()
+"""The objects that have started servers in this process, by address."""
 
 
 def program() -> str:
@@ -149,6 +151,7 @@ class Server:
             try:
                 started = self._own.start(self.directory, self._settings)
                 self.is_own = True
+                _owners[started] = self
                 return started
             except UnavailableError as error:
                 if _IN_USE not in error.message:
@@ -161,6 +164,11 @@ class Server:
                 if time.monotonic() - since_s > _LOCK_PATIENCE_S:
                     raise
             time.sleep(_LOCK_PAUSE_S)
+
+
+def owner_of(address: str) -> Server | None:
+    """The object that has started a server, if it is in this process. The server stops when that object is freed."""
+    return _owners.get(address)
 
 
 class _Own:

@@ -1,4 +1,8 @@
-"""The link to the console of a store. For a store on a Unix socket, `lineate ui` provides a private port."""
+"""The link to the console of a store. For a store on a Unix socket, `lineate ui` provides a private port.
+
+The newest link has what it needs: it takes its port from an earlier link of this process, and keeps its server running.
+If a notebook runs again, a variable can hold the `Store` of the first run for any time, with its port and its server.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,9 @@ import subprocess
 import tempfile
 import threading
 import weakref
+from collections.abc import Callable
 from html import escape
+from urllib.parse import urlsplit
 
 from . import _program
 from .errors import InvalidError, closed
@@ -21,10 +27,18 @@ class ConsoleLink(str):
         return f'<p>The console is at <a href="{escape(self)}" target="_blank" rel="noreferrer">{escape(self)}</a></p>'
 
 
+_relays: weakref.WeakValueDictionary[int | None, _Relay] = weakref.WeakValueDictionary()
+"""The relays of this process, by port."""
+
+
 class _Relay:
     """The process behind a link. It also ends by itself, when its server does."""
 
+    stop: Callable[[], object]
+
     def __init__(self, address: str, port: int) -> None:
+        if earlier := _relays.get(port):
+            earlier.stop()
         words = [_program.program(), "ui", "--addr", address, "--port", str(port), "--no-open", "--format", "json"]
         with tempfile.TemporaryFile() as log:
             self.process = subprocess.Popen(
@@ -41,11 +55,14 @@ class _Relay:
                 self.stop()
                 log.seek(0)
                 raise _program._error(log.read().decode(errors="replace"))
-        self.address, self.link = address, ConsoleLink(url)
+        self.address, self.link, self.port = address, ConsoleLink(url), urlsplit(url).port
+        # Keeps the server running if another `Store` has started it. A store without a console lets it end, so that
+        # opening a directory again can change its `connections`.
+        self._owner = _program.owner_of(address)
+        _relays[self.port] = self
 
     def serves(self, address: str, port: int | None) -> bool:
-        has_port = not port or self.link.startswith(f"http://127.0.0.1:{port}/")
-        return self.address == address and has_port and self.process.poll() is None
+        return self.address == address and (not port or port == self.port) and self.process.poll() is None
 
 
 class _Console:
@@ -69,8 +86,9 @@ class _Console:
                     raise InvalidError(f"this server has the console on its own port, at {own}; leave out `port`")
                 return own
             if self._relay is None or not self._relay.serves(address, port):
+                relay = _Relay(address, port or 0)  # If this fails, the present link stays.
                 self._stop_relay()
-                self._relay = _Relay(address, port or 0)
+                self._relay = relay
             return self._relay.link
 
     def close(self) -> None:

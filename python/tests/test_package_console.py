@@ -1,5 +1,6 @@
 """`store.ui()` and `lineate ui` open the console of a private store, and leave the store private."""
 
+import gc
 import http.client
 import re
 import socket
@@ -68,9 +69,43 @@ def test_the_port_closes_with_the_store(opened):
         opened.ui()
 
 
-def test_a_port_that_is_taken_is_named(opened):
+def test_a_port_that_is_taken_is_named_and_the_link_stays(opened):
+    link = opened.ui()
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(lineate.InvalidError, match="another port"):
         opened.ui(port=taken.getsockname()[1])
+    assert ask(link)[0] == 200 and opened.ui() == link
+
+
+@pytest.mark.parametrize("name", ["store", "another"])
+def test_a_port_goes_to_the_store_that_asked_for_it_last(opened, tmp_path, name):
+    # In the second run of a notebook, a variable such as a run still holds the store of the first.
+    port = free_port()
+    first = opened.ui(port=port)
+    with lineate.open(tmp_path / name) as store:
+        second = store.ui(port=port)
+        assert urlsplit(second).port == port and ask(second)[0] == 200 and ask(first)[0] == 403
+    with pytest.raises(ConnectionRefusedError):
+        ask(second)
+    assert ask(opened.ui(port=port))[0] == 200
+
+
+@pytest.mark.parametrize("ends", ["closed", "dropped"])
+def test_a_link_outlives_the_variable_that_started_its_server(place, monkeypatch, ends):
+    # Later cells of the second run release the store of the first, whose server the link leads to.
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    earlier, store = lineate.open(place.directory / "store"), lineate.open(place.directory / "store")
+    link = store.ui()
+    del earlier
+    gc.collect()
+    assert ask(link)[0] == 200 and store.views() == [] and store.ui() == link
+    if ends == "closed":
+        store.close()
+    else:
+        del store
+        gc.collect()
+    with pytest.raises(ConnectionRefusedError):
+        ask(link)
+    place.json("show")  # The server has released the directory.
 
 
 def test_the_command_joins_a_store_that_python_has_open_and_ends_with_it(opened, place):
