@@ -80,6 +80,7 @@ fn parse<T: DeserializeOwned>(file: &DefinitionFile, expanded_bytes: Rc<Cell<usi
     let mut options = serde_saphyr::Options::default();
     // Templates and JSON put numbers in quotes.
     options.coerce_quoted_scalars = true;
+    options.reject_tagged_field_names = false;
     if let Some(budget) = &mut options.budget {
         // Any anchor may be used often. The number of values bounds what it expands to.
         budget.enforce_alias_anchor_ratio = false;
@@ -142,6 +143,15 @@ mod tests {
         for blank in ["", "~", "null"] {
             assert_eq!(with(blank, "\"false\""), with("[]", "false"), "{blank}");
         }
+    }
+
+    #[test]
+    fn local_tags_of_fields_and_values_change_nothing() {
+        let entity = |name: &str, key: &str| {
+            let yaml = format!("project: p\nentities: [{{{name}, keys: [{{name: {key}, type: int64}}]}}]\n");
+            read(&[file("a.yaml", &yaml)]).expect(name)
+        };
+        assert_eq!(entity("!mine name: e", "!str id"), entity("name: e", "id"));
     }
 
     #[test]

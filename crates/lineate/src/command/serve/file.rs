@@ -286,6 +286,7 @@ fn from_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     options.with_snippet = !text.contains("connections") && !text.contains("client_secret");
     // Templates put numbers in quotes, and so does JSON with the keys of `nodes`.
     options.coerce_quoted_scalars = true;
+    options.reject_tagged_field_names = false;
     let read = serde_saphyr::from_str_with_options(text, options);
     read.map(|lineate_server::ExactCase(settings)| settings).map_err(|cause| cause.to_string())
 }
