@@ -125,6 +125,15 @@ def test_values_arrive_and_an_unchanged_snapshot_is_not_read(lake, store):
     assert checked(store, "typed").state != "passed"
 
 
+def test_the_rows_of_an_unchanged_table_are_renewed_and_a_new_snapshot_is_followed(lake, store):
+    source = {"connection": "lake", "table": "crm.things"}
+    with Followed(store, "idle", source, {"n": "int64"}, ttl="4s", **{"from": {"at": "__timestamp"}}) as view:
+        view.until(lambda _: len(view.history("n")) > 2)
+        assert set(view.history("n", "__deleted")) == {(10, False), (20, False)}
+        lake.table.overwrite(ROWS.slice(1))
+        assert (1, True) in view.history("id", "__deleted")
+
+
 def test_equality_deletes_are_refused_with_advice(lake):
     lake.add_file(lake.data_file().as_uri(), DataFileContent.EQUALITY_DELETES)
     with pytest.raises(ReadError, match="equality deletes.*Trino"):

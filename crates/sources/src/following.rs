@@ -93,6 +93,9 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
             Ok(Some(Event::HasExpiredRows(at, answer))) => {
                 answer.send(writer.has_expired_rows(at)).map_err(|_| Failure::Closed)?;
             }
+            Ok(Some(Event::IsRenewalDue(age, answer))) => {
+                answer.send(writer.is_renewal_due(age)).map_err(|_| Failure::Closed)?;
+            }
             Ok(Some(Event::LastRelease(answer))) => {
                 answer.send(writer.last_release()).map_err(|_| Failure::Closed)?;
             }

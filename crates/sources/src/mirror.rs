@@ -14,7 +14,7 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{EventIdentity, Hash, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, Hash, TimestampUs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -134,19 +134,15 @@ pub(crate) async fn follow(
         previous_at = now;
 
         let pause = if complete_until == Some(now) { every } else { every.min(SETTLING) };
-        let renewal =
-            renewal_us(writer).map_or(pause, |micros| Duration::from_micros(micros.unsigned_abs() / 2));
+        let renewal = writer
+            .renewal_interval()
+            .map_or(pause, |interval| Duration::from_micros(interval.0.unsigned_abs() / 2));
         // A release must not shorten the time in which changed files settle.
         let compared =
             (complete_until == Some(now) && !is_empty).then_some(TimestampUs(mirror.position.read_at));
         files::wait_for_listing(task, writer, pause.min(renewal.max(Duration::from_secs(1))), compared)
             .await?;
     }
-}
-
-/// How often unchanged files are compared, so that their rows do not expire.
-fn renewal_us(writer: &SourceWriter<'_>) -> Option<i64> {
-    writer.renewal_period().map(|period| period.0 / 2)
 }
 
 /// Whether the rows have no event time of their own.
@@ -165,11 +161,8 @@ impl FolderMirror<'_> {
         if writer.last_release() > Some(TimestampUs(self.position.read_at)) {
             return Ok(false);
         }
-        let age = now.0.saturating_sub(self.position.read_at);
-        if self.is_retry_due
-            || writer.has_expired_rows(now)
-            || renewal_us(writer).is_some_and(|period| age >= period)
-        {
+        let age = DurationUs(now.0.saturating_sub(self.position.read_at));
+        if self.is_retry_due || writer.has_expired_rows(now) || writer.is_renewal_due(age) {
             return Ok(false);
         }
         Ok(self.tag_of(writer, listed).await? == self.position.mirrored)

@@ -14,7 +14,7 @@ use std::{
 use arrow::datatypes::{Schema, SchemaRef};
 use bytes::Bytes;
 use lineate_intake::folded;
-use lineate_types::TimestampUs;
+use lineate_types::{DurationUs, TimestampUs};
 use tokio::{
     runtime::Handle,
     sync::{mpsc::Sender, oneshot},
@@ -102,7 +102,7 @@ pub struct Columns {
     /// Whether the event time of all versions is that of the envelope.
     pub is_timed_by_source: bool,
     /// The shortest `ttl` of the versions.
-    pub shortest_ttl: Option<lineate_types::DurationUs>,
+    pub shortest_ttl: Option<DurationUs>,
     /// Whether a column takes the key of a message, or a part of it, other than as its bytes.
     pub reads_key: bool,
 }
@@ -195,6 +195,7 @@ pub(crate) enum Event {
     ModifiedAt(TimestampUs),
     Alive,
     HasExpiredRows(TimestampUs, oneshot::Sender<bool>),
+    IsRenewalDue(DurationUs, oneshot::Sender<bool>),
     LastRelease(oneshot::Sender<Option<TimestampUs>>),
     CountViewRows(oneshot::Sender<Option<u64>>),
     SurveyNeed(oneshot::Sender<SurveyNeed>),
@@ -262,6 +263,15 @@ impl Sink {
     /// Asks whether a comparison at this time would delete expired rows, even if the table is unchanged. Waits for the commits so far.
     pub fn has_expired_rows(&mut self, at: TimestampUs) -> Result<bool, Failure> {
         Ok(self.ask(|answer| Event::HasExpiredRows(at, answer))?.unwrap_or(false))
+    }
+
+    /// Asks whether an unchanged table that was last `compared` at some time must be compared again, so that its rows do not expire.
+    /// Internal.
+    #[doc(hidden)]
+    pub fn is_renewal_due(&mut self, compared: Option<TimestampUs>) -> Result<bool, Failure> {
+        let Some(compared) = compared else { return Ok(false) };
+        let age = DurationUs(self.now().0.saturating_sub(compared.0));
+        Ok(self.ask(|answer| Event::IsRenewalDue(age, answer))?.unwrap_or(false))
     }
 
     /// Sends a question, and waits for its answer. `None` if the question is dropped, as most are in a replay.

@@ -74,7 +74,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             let time_ms = latest.get_timestamp(&table.engine).map_err(outage)?;
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
-        if needs_renewal(request, &position, began)
+        if (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)
             || (is_mirror(request) && position.conditions != conditions_checksum(request))
             || (is_mirror(request) && sink.last_release()?.map(|time| time.0) > position.compared)
             || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
@@ -480,10 +480,4 @@ impl<'a> Round<'a> {
             ..Progress::default()
         }
     }
-}
-
-/// Whether a mirror is compared although it has not changed. A comparison renews the rows that are older than half their `ttl`.
-fn needs_renewal(request: &Request, position: &TablePosition, now: TimestampUs) -> bool {
-    let Some((ttl, compared)) = request.columns.shortest_ttl.zip(position.compared) else { return false };
-    is_mirror(request) && request.columns.is_timed_by_source && now.0.saturating_sub(compared) >= ttl.0 / 4
 }

@@ -178,5 +178,6 @@ fn has_view_changed(last: Option<TimestampUs>, sink: &mut Sink) -> Result<bool, 
     let now = sink.now();
     Ok(sink.last_release()? > last
         || sink.survey_need()?.first_erasure > last
-        || sink.has_expired_rows(now)?)
+        || sink.has_expired_rows(now)?
+        || sink.is_renewal_due(last)?)
 }

@@ -67,9 +67,17 @@ pub(super) struct Differences {
 }
 
 impl SourceWriter<'_> {
-    /// The age at which a comparison writes unchanged rows again, so that they do not expire. `None` if it never does.
-    pub(crate) fn renewal_period(&self) -> Option<DurationUs> {
-        self.views().filter_map(|view| self.renewal_period_of(view)).min_by_key(|period| period.0)
+    /// How often unchanged data is compared, so that its rows do not expire. `None` if a comparison never writes unchanged rows again.
+    ///
+    /// With a `ttl` of four days, that is every day, and each comparison writes the rows again that are at least two days old.
+    pub(crate) fn renewal_interval(&self) -> Option<DurationUs> {
+        let periods = self.views().filter_map(|view| self.renewal_period_of(view));
+        periods.min().map(|period| DurationUs(period.0 / 2))
+    }
+
+    /// Whether unchanged data must be compared again, given the age of the last comparison.
+    pub(crate) fn is_renewal_due(&self, age: DurationUs) -> bool {
+        self.renewal_interval().is_some_and(|interval| age >= interval)
     }
 
     /// Counts the keys or events that the view has now, for a cursor that does not compare them. `None` if the definition says what becomes
