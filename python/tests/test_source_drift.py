@@ -191,6 +191,23 @@ def test_a_changed_where_may_drop_keys_but_not_change_the_others(shop):
     assert "it would delete 160 of 200 keys" in view.error("stopped")
 
 
+@pytest.mark.parametrize("setting", ["where", "deleted"])
+def test_changed_conditions_do_not_excuse_the_keys_that_the_table_has_lost(shop, setting):
+    name, condition = f"shrunk_{setting}", {"plan": "pro" if setting == "where" else "free"}
+    free = accounts(range(400, 500), plan="free")
+    view = shop.mirror(name, shop.overwrite(name, accounts(range(400), plan="pro") + free), **BY_SOURCE)
+    with view.paused():
+        shop.overwrite(name, accounts(range(100), plan="pro") + free)
+        view.source[setting] = condition
+        view.define(SPEND)
+    assert "it would delete 300 of 500 keys" in view.error("stopped")
+    assert [one.column for one in shop.store.check(f"source:{name}").results[0].findings] == ["(drift)"]
+
+    shop.overwrite(name, accounts(range(400), plan="pro") + free)
+    shop.store.resume_source(name)
+    assert view.values("spend", [399, 400]) == [20.5, None]
+
+
 def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):
     view = shop.mirror("versioned", shop.overwrite("versioned", accounts(range(200))), **BY_SOURCE)
     with view.paused():

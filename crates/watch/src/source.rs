@@ -19,6 +19,7 @@ use crate::{
 const RETRY_LIMIT: DurationUs = DurationUs(300_000_000);
 /// The parts of a result. An alert is sent when other ones fail than before.
 const STATE: &str = "(state)";
+const DRIFT: &str = "(drift)";
 const REJECTED: &str = "(rejected)";
 const DOUBT: &str = "(doubt)";
 
@@ -53,7 +54,8 @@ pub(crate) async fn run(
     let models = blocking(move || Ok(risks.get(&node, &project, &name))).await?;
     result.findings = findings(&status, has_worked, &before);
     if let Some((finding, why)) = result.findings.last_mut().zip(drift.as_ref()) {
-        finding.detail = Some(format!("it has stopped: {why}"));
+        // A part of its own gets an alert also if the source has failed for another reason until now.
+        *finding = Finding::new(DRIFT, State::Failed, format!("it has stopped: {why}"));
     }
     result.summary = summary(&status, &result.findings);
     if result.findings.is_empty()
@@ -218,7 +220,8 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
     let earlier = |part: &str| before.iter().find(|finding| finding.column == part);
     let is_unproven = !has_worked && matches!(status.state, SourceState::Following | SourceState::Retrying);
     let doubt = doubt.or_else(|| earlier(DOUBT).filter(|_| is_unproven).cloned());
-    let has_failed = earlier(STATE).is_some_and(|finding| finding.state == State::Failed);
+    let earlier_state = earlier(STATE).or_else(|| earlier(DRIFT));
+    let has_failed = earlier_state.is_some_and(|finding| finding.state == State::Failed);
     let is_overdue = has_failed || status.retrying_for.is_some_and(|retrying| retrying.0 >= RETRY_LIMIT.0);
     let state = match status.state {
         SourceState::Stopped => Some((State::Failed, "it has stopped; `lineate check` says why")),
@@ -228,7 +231,7 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
         SourceState::Paused => Some((State::Unknown, "it is paused")),
         SourceState::Following if !status.is_observed => Some((State::Unknown, NOT_REACHED)),
         SourceState::Retrying if is_unproven => Some((State::Unknown, ONLY_RETRIED)),
-        SourceState::Following if is_unproven && earlier(STATE).is_some() => Some((State::Unknown, NOT_READ)),
+        SourceState::Following if is_unproven && earlier_state.is_some() => Some((State::Unknown, NOT_READ)),
         SourceState::Following | SourceState::Retrying => None,
     };
     let state = state.map(|(state, detail)| Finding::new(STATE, state, detail));
@@ -291,6 +294,7 @@ mod tests {
             (retrying(299), true, None, State::Passed, ""),
             (retrying(300), true, None, State::Failed, "(state)"),
             (retrying(1), true, Some(STATE), State::Failed, "(state)"),
+            (retrying(1), true, Some(DRIFT), State::Failed, "(state)"),
             (in_state(SourceState::Stopped), false, None, State::Failed, "(state)"),
             (in_state(SourceState::Paused), false, Some(DOUBT), State::Unknown, "(state)"),
             (doubted(), true, None, State::Failed, "(doubt)"),

@@ -38,6 +38,16 @@ const NAMED_MODELS: usize = 3;
 /// A message with up to so many statistics fits into an error and an alert.
 const UNCUT_STATISTICS: usize = 5;
 
+/// How much of its table a reading has.
+#[derive(Clone, Copy)]
+pub(super) enum Extent {
+    Part,
+    /// All rows, of which `where` and `deleted` have excluded some.
+    Whole {
+        excluded_rows: u64,
+    },
+}
+
 /// A statistic above the limit.
 #[derive(Default)]
 struct Excess {
@@ -52,14 +62,14 @@ struct Excess {
 type Excesses = BTreeMap<DriftStatistic, Excess>;
 
 impl SourceWriter<'_> {
-    /// Lets a step go on if its rows are within `max_drift` or accepted. `is_whole` says that the rows come from the whole table.
+    /// Lets a step go on if its rows are within `max_drift` or accepted.
     ///
     /// # Errors
     /// [`Refusal::PositionChanged`] if it has stopped the source instead. Otherwise those of a load.
     pub(super) async fn check_drift(
         &mut self,
         rows: &SourceRows,
-        is_whole: bool,
+        extent: Extent,
         step: &mut SourceStep,
     ) -> Result<()> {
         let StoredSource { project, source, .. } = &self.stored;
@@ -67,7 +77,7 @@ impl SourceWriter<'_> {
             self.node.meta().read().source(project, &source.view).and_then(|now| now.drift.clone());
         let has_new_conditions = remembered.as_ref().is_some_and(|state| state.has_new_conditions);
         step.drift = (remembered.as_ref()).map(|_| DriftState {
-            has_new_conditions: has_new_conditions && !is_whole,
+            has_new_conditions: has_new_conditions && matches!(extent, Extent::Part),
             ..DriftState::default()
         });
         let Some(limit) = source.max_drift.filter(|_| self.stored_position().is_some()) else {
@@ -75,7 +85,11 @@ impl SourceWriter<'_> {
         };
 
         // Other conditions are meant to add and remove keys, but not to change the keys that stay.
-        let measured = self.measure_drift(rows, has_new_conditions && is_whole).await?;
+        let newly_excluded_rows = match extent {
+            Extent::Whole { excluded_rows } if has_new_conditions => Some(excluded_rows),
+            _ => None,
+        };
+        let measured = self.measure_drift(rows, newly_excluded_rows).await?;
         let (node, of_versions) = (self.node.clone(), measured.clone());
         let excesses = spawn_blocking(move || find_excesses(&node, &of_versions, limit)).await?;
         let accepted = remembered.map(|state| state.accepted).unwrap_or_default();
@@ -125,7 +139,7 @@ impl SourceWriter<'_> {
     async fn measure_drift(
         &self,
         rows: &SourceRows,
-        only_staying_keys: bool,
+        newly_excluded_rows: Option<u64>,
     ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
         let newest = &self.targets.newest;
         let listed = self.node.tasks().list_work("load", Some(newest.project.clone()), newest.to_string());
@@ -133,7 +147,7 @@ impl SourceWriter<'_> {
         let (node, rows, targets) = (self.node.clone(), rows.clone(), self.targets.clone());
         let measuring = move |cancellation: Cancellation| async move {
             let (replica, notices) = (node.replica(), node.writes().notices());
-            rows.drift(replica, notices, &targets.receivers, only_staying_keys, &progress, &cancellation)
+            rows.drift(replica, notices, &targets.receivers, newly_excluded_rows, &progress, &cancellation)
                 .await
         };
         let mut measured = self.node.tasks().work(measuring).await?;

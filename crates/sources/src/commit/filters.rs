@@ -14,14 +14,15 @@ use super::SourceWriter;
 use crate::messages::FilterCounts;
 
 impl SourceWriter<'_> {
-    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
-    pub(super) fn select_rows(&self, messages: Messages) -> Result<Messages> {
+    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`. Also returns how many rows the conditions
+    /// have left out or deleted.
+    pub(super) fn select_rows(&self, messages: Messages) -> Result<(Messages, u64)> {
         if self.stored.source.filter.is_none() && self.stored.source.deleted.is_none() {
-            return Ok(messages);
+            return Ok((messages, 0));
         }
         let (selected, counts) = self.targets.converter.select_rows(messages)?;
         self.count_filtered(&counts);
-        Ok(selected)
+        Ok((selected, counts.skipped + counts.deleted_rows))
     }
 
     /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.

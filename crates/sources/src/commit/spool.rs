@@ -34,6 +34,7 @@ use super::{
     SourceWriter,
     appended_states::LatestStates,
     comparison::{Comparison, Differences, RejectedKeys, SpooledTable},
+    drift::Extent,
     lingering_keys::LingeringKeys,
 };
 use crate::messages::{Converted, RejectedChange, rejected_rows};
@@ -63,6 +64,8 @@ pub(crate) struct SpooledRows<'a> {
     has_removals: bool,
     /// The earliest created time of its rows in the newest version.
     first_created: Option<i64>,
+    /// How many rows `where` has left out, or `deleted` has turned into deletions.
+    excluded_rows: u64,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -90,6 +93,7 @@ impl<'a> SourceWriter<'a> {
             states: self.may_hide_states().then(LatestStates::default),
             has_removals: false,
             first_created: None,
+            excluded_rows: 0,
             has_unreadable: false,
             lingering: LingeringKeys::none(),
         })
@@ -101,7 +105,8 @@ impl<'a> SourceWriter<'a> {
     /// The disk is full.
     pub(crate) async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
         self.survey_unselected(&messages, &mut load.lingering).await?;
-        let messages = self.select_rows(messages)?;
+        let (messages, excluded_rows) = self.select_rows(messages)?;
+        load.excluded_rows += excluded_rows;
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         load.rejected_keys.covers_all |= load.has_unreadable;
         load.has_removals |=
@@ -222,14 +227,16 @@ impl<'a> SourceWriter<'a> {
         let Some(how) = comparison else {
             self.store_findings(&findings, &mut step);
             let rows = SourceRows::Converted(files);
-            self.check_drift(&rows, false, &mut step).await?;
+            self.check_drift(&rows, Extent::Part, &mut step).await?;
             return self.load(rows, rejected, step).await;
         };
         let is_whole = snapshot.is_some();
         let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
         let Differences { rows, written, vanished, restored_until, .. } =
             self.compare(table, origin, how).await?;
-        self.check_drift(&rows, is_whole, &mut step).await?;
+        let extent =
+            if is_whole { Extent::Whole { excluded_rows: load.excluded_rows } } else { Extent::Part };
+        self.check_drift(&rows, extent, &mut step).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);
             if vanished > 0

@@ -119,7 +119,7 @@ impl Loading<'_> {
             };
             let changes = load.changed_values(on_keys)?;
             let has_drift = view.identity.is_none() && !segments.is_empty();
-            let drift = has_drift.then(|| drift::measure(&load, false, on_keys)).transpose()?;
+            let drift = has_drift.then(|| drift::measure(&load, None, on_keys)).transpose()?;
             drop(lease);
             Ok::<_, crate::Error>((changes, drift))
         });

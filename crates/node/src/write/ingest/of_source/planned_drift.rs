@@ -14,8 +14,10 @@ use crate::{
 };
 
 impl SourceRows {
-    /// How far these rows would move each version that gets some. With `only_staying_keys`, keys that come or go are left out. Commits
-    /// nothing.
+    /// How far these rows would move each version that gets some. Commits nothing.
+    ///
+    /// If the conditions of the source are new, `newly_excluded_rows` is the number of rows that they exclude. That many keys may go then,
+    /// and only the values of the keys that stay are compared.
     ///
     /// # Errors
     /// A file does not fit, the disk is full, or a segment is damaged.
@@ -24,7 +26,7 @@ impl SourceRows {
         replica: &Replica,
         notices: &RecentNotices,
         receivers: &[Receiver],
-        only_staying_keys: bool,
+        newly_excluded_rows: Option<u64>,
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
@@ -74,7 +76,7 @@ impl SourceRows {
                 let on_keys = |done| {
                     progress(Progress { phase: "measuring drift", done, total: None, unit: "rows", rows: 0 })
                 };
-                let drift = drift::measure(&load, only_staying_keys, on_keys);
+                let drift = drift::measure(&load, newly_excluded_rows, on_keys);
                 drop(lease);
                 drift.map(|drift| (view, drift))
             });
