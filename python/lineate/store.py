@@ -444,9 +444,9 @@ class Store:
             send = functools.partial(self._client.change, uploads=uploads, fill=fill, on_progress=on_progress)
             with advising(data):
                 report = send("Store.Ingest", request)
-                if report.needs_confirmation:
+                while report.needs_confirmation:
                     _confirm(report.withdrawal, yes=False)
-                    request.unconfirmed = False
+                    request.unconfirmed, request.confirmation = False, report.confirmation
                     report = send("Store.Ingest", request)
         if replace == _ALL_LOADS:
             warn([*report.notices, *report.withdrawal.notices], report.warnings)

@@ -56,6 +56,24 @@ def test_other_rows_need_a_confirmation_and_then_are_the_only_ones(shared, monke
     assert served(shared, "asked") == [1, 2, None]
 
 
+def test_a_load_that_arrives_during_the_question_is_asked_about_too(shared, monkeypatch, capsys):
+    view = defined(shared, "overtaken")
+    shared.ingest(view, rows(a=1))
+    late_loads = []
+
+    def agree_once(_):
+        if late_loads:
+            return False
+        late_loads.append(shared.ingest(view, rows(b=2)))
+        return True
+
+    monkeypatch.setattr("lineate.withdrawals.is_confirmed", agree_once)
+    with pytest.raises(lineate.ConflictError, match="was not confirmed"):
+        shared.ingest(view, rows(c=3), replace="all")
+    assert served(shared, "overtaken") == [1, 2, None]
+    assert late_loads[0].node.replace(":", ":main/") in capsys.readouterr().out
+
+
 def test_the_same_file_with_other_columns_is_other_rows(shared):
     view = defined(shared, "mapped")
     data = rows(a=1).assign(y=7)

@@ -152,11 +152,12 @@ pub(crate) async fn run(
     }
     // Only the store can tell whether `--replace all` withdraws anything.
     let mut report = offer_or_load(client, embedded, request.clone(), &files).await?;
-    if let Some(planned) = report.withdrawal.as_ref().filter(|_| report.needs_confirmation) {
+    while let Some(planned) = report.withdrawal.as_ref().filter(|_| report.needs_confirmation) {
         withdraw::confirm(planned).await?;
         started = Instant::now();
-        report =
-            offer_or_load(client, embedded, IngestRequest { unconfirmed: false, ..request }, &files).await?;
+        let confirmed =
+            IngestRequest { unconfirmed: false, confirmation: report.confirmation, ..request.clone() };
+        report = offer_or_load(client, embedded, confirmed, &files).await?;
     }
     let loaded = Loaded { report, elapsed: started.elapsed(), once };
     match replaces_all && loaded.report.already_loaded {

@@ -55,6 +55,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
         once,
         past,
         unconfirmed,
+        confirmation,
     } = request;
     if unconfirmed && replace != all_loads::ALL {
         return Err(Error::Invalid(
@@ -75,14 +76,18 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             let (project, view) = (request.project.clone(), request.view.clone());
             if replace == all_loads::ALL {
                 let all = all_loads::of_view(&worker, &named, reason).await?;
+                let of_these_loads = all_loads::confirmation(&all);
+                let may_withdraw =
+                    !unconfirmed && (confirmation.is_empty() || confirmation == of_these_loads);
                 let writes = worker.node().writes();
                 let Some(report) =
-                    writes.replace_all(requester, request, all.clone(), !unconfirmed, progress).await?
+                    writes.replace_all(requester, request, all.clone(), may_withdraw, progress).await?
                 else {
                     let withdrawal = all_loads::planned(&worker, &all).await?;
                     return Ok(v1::LoadReport {
                         withdrawal,
                         needs_confirmation: true,
+                        confirmation: of_these_loads,
                         ..v1::LoadReport::default()
                     });
                 };
@@ -143,6 +148,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
         once,
         past,
         unconfirmed: _,
+        confirmation: _,
     } = request;
     if !replace.is_empty() && replace != all_loads::ALL {
         return Err(Error::Invalid(
@@ -348,6 +354,7 @@ fn message(app: &App, report: LoadReport) -> v1::LoadReport {
         warnings: Vec::new(),
         withdrawal: None,
         needs_confirmation: false,
+        confirmation: String::new(),
     }
 }
 

@@ -12,7 +12,7 @@ use lineate_state::{
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
-use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition};
 
 use super::{check_receivers, count, governed, histories, report};
 use crate::{App, Error, Result, blocking, catalog::governed::log_named, lookup, messages::parse};
@@ -76,6 +76,12 @@ pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) ->
         loads.values().try_for_each(|load| check_receivers(&meta, *load, &view))?;
     }
     Ok(AllLoads { loads, histories, listed_at, reason })
+}
+
+/// Identifies some loads, so that a user who has agreed to withdraw them does not lose one that was added while they were asked.
+pub(in crate::writes) fn confirmation(all: &AllLoads) -> String {
+    let ids: Vec<u8> = all.loads.values().flat_map(|load| load.0.to_le_bytes()).collect();
+    Hash::of(&ids).to_string()
 }
 
 /// What withdrawing the loads would concern. `None` if there are none.
