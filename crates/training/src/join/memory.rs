@@ -1,8 +1,8 @@
 //! Bounds the memory of a window.
 //!
 //! The columns of a window are written in their order, and most can be written as soon as they are encoded. But texts, lists and
-//! other features of varying size can turn out to be too large, and then the window is joined again in halves. So the views that have
-//! such features are joined first, and nothing is written before.
+//! other features of varying size can turn out to be too large, and then the window is joined again in halves. So such features
+//! are joined first, and nothing is written before.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 };
 
 use arrow::datatypes::Schema;
-use lineate_node::{MemoryLimit, OnDemandPlan, ServicePlan, ViewPlan};
+use lineate_node::{MemoryLimit, ServicePlan, ViewPlan};
 use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
@@ -31,14 +31,47 @@ pub(super) const SORTED_ELEMENT_BYTES: usize = 64;
 /// The length that is assumed for a stored list of keys. If lists are longer, windows are halved.
 const USUAL_KEYS: u32 = 16;
 
-/// Whether a view is joined before anything of its window is written. On-demand features can be of any size, so the views with their
-/// inputs are joined first, too. So are those with hidden features, which are never written.
-pub(super) fn is_early(service: &ServicePlan, view: &ViewPlan) -> bool {
-    let is_input = |on_demand: &OnDemandPlan| view.columns.iter().any(|column| on_demand.uses(*column));
-    view.features.fields().iter().any(|field| is_varying(field.data_type()))
-        || view.pooling.is_some()
-        || !view.hidden.is_empty()
-        || service.on_demand.as_deref().is_some_and(is_input)
+/// The features of a view that are joined in one phase of a window.
+struct FeatureGroup<'p> {
+    view: &'p ViewPlan,
+    /// Whether they are joined before anything is written.
+    is_early: bool,
+    /// Their positions in the output. Hidden features have none.
+    columns: Vec<usize>,
+    /// Their bytes for one label.
+    bytes: u64,
+    /// How many of these bytes are in memory while the view is worked on.
+    bytes_in_progress: u64,
+}
+
+/// For each feature of a view, whether it is joined before anything of its window is written. `is_elsewhere` says that other nodes match
+/// some of its labels.
+///
+/// Features of varying size are joined first. On-demand features can be of any size, so their inputs are joined first, too. So are hidden
+/// features, which are never written. The other features of such a view are usually joined with these. But a view with one text and a
+/// thousand numbers is matched twice, since whole rows of it would make the windows small, and each window reads the view again.
+pub(super) fn early_features(service: &ServicePlan, view: &ViewPlan, is_elsewhere: bool) -> Vec<bool> {
+    let is_input = |position: usize| service.on_demand.as_ref().is_some_and(|plan| plan.uses(position));
+    let features = view.features.fields().iter().zip(view.positions());
+    let must_be_early: Vec<bool> = features
+        .map(|(field, position)| {
+            view.pooling.is_some()
+                || is_varying(field.data_type())
+                || is_input(position)
+                || view.hidden.contains(&position)
+        })
+        .collect();
+
+    let can_wait = must_be_early.iter().filter(|is_early| !**is_early).count();
+    if is_gathered_by_column(view, is_elsewhere) && can_wait > COLUMNS_AHEAD {
+        return must_be_early;
+    }
+    vec![must_be_early.contains(&true); must_be_early.len()]
+}
+
+/// Sweeps and other nodes return whole rows instead.
+fn is_gathered_by_column(view: &ViewPlan, is_elsewhere: bool) -> bool {
+    view.events.is_none() && !is_elsewhere
 }
 
 /// Bytes of the features of one label that are in memory at the same time, roughly.
@@ -51,33 +84,53 @@ pub(crate) fn label_bytes(worker: &Worker) -> Result<u64> {
 
 /// The same if other nodes match some views, and so return their rows as a whole.
 fn label_bytes_if(worker: &Worker, is_elsewhere: impl Fn(&ViewPlan) -> bool) -> Result<u64> {
-    let of_views =
-        worker.plan.views.iter().map(|plan| row_bytes(worker, plan)).collect::<Result<Vec<_>>>()?;
-    let in_progress = worker.plan.views.iter().zip(&of_views).map(|(plan, bytes)| {
-        let is_gathered = plan.events.is_none() && !is_early(&worker.plan, plan) && !is_elsewhere(plan);
-        (plan, if is_gathered { widest_columns_bytes(plan).min(*bytes) } else { *bytes })
-    });
-    let in_progress: Vec<(&ViewPlan, u64)> = in_progress.collect();
+    let mut groups = Vec::new();
+    for view in &worker.plan.views {
+        groups.extend(feature_groups(worker, view, is_elsewhere(view))?);
+    }
     // Two views are worked on at a time.
-    let stored = in_progress.iter().filter(|(plan, _)| plan.events.is_none());
-    let widest = stored.map(|(_, bytes)| *bytes).max().unwrap_or(0);
+    let stored = groups.iter().filter(|group| group.view.events.is_none());
+    let widest = stored.map(|group| group.bytes_in_progress).max().unwrap_or(0);
     // Each window sweeps over all events again, so aggregates get no more room than they need.
-    let mut sorted: Vec<u64> = in_progress.iter().map(|(_, bytes)| *bytes).collect();
+    let mut sorted: Vec<u64> = groups.iter().map(|group| group.bytes_in_progress).collect();
     sorted.sort_unstable();
     let worked_on = widest.saturating_mul(2).max(sorted.iter().rev().take(2).sum());
-    let waiting = waiting_bytes(&worker.plan, &of_views).saturating_add(worked_on);
+    let waiting = waiting_bytes(&worker.plan, &groups).saturating_add(worked_on);
     // Inputs of on-demand features are kept until these are computed.
     let kept = worker.plan.on_demand.as_ref().map_or(0, |on_demand| least_row_bytes(&on_demand.stored));
     Ok(waiting.saturating_add(kept).saturating_add(map_key_bytes(&worker.plan)))
 }
 
-/// Bytes of as many columns of a view as can be ahead of the writer. Features of a fixed size are gathered and written one by one.
-fn widest_columns_bytes(plan: &ViewPlan) -> u64 {
-    let columns =
-        plan.features.fields().iter().map(|field| least_row_bytes(&Schema::new(vec![field.clone()])));
-    let mut columns: Vec<u64> = columns.collect();
-    columns.sort_unstable();
-    columns.iter().rev().take(COLUMNS_AHEAD).sum()
+/// Returns the early features of a view, and the others. Either group can be empty.
+fn feature_groups<'p>(
+    worker: &Worker,
+    view: &'p ViewPlan,
+    is_elsewhere: bool,
+) -> Result<[FeatureGroup<'p>; 2]> {
+    let early = early_features(&worker.plan, view, is_elsewhere);
+    let has_early = early.contains(&true);
+    let all_bytes = row_bytes(worker, view, has_early)?;
+
+    // The later features have fixed sizes, so the rest of a row belongs to the early ones.
+    let later = view.features.fields().iter().zip(&early).filter(|(_, is_early)| !**is_early);
+    let mut later_sizes: Vec<u64> =
+        later.map(|(field, _)| least_row_bytes(&Schema::new(vec![field.clone()]))).collect();
+    let later_bytes = if has_early { later_sizes.iter().sum::<u64>().min(all_bytes) } else { all_bytes };
+    let early_bytes = all_bytes - later_bytes;
+
+    // They are gathered and written one by one, so only the columns that are ahead of the writer take memory.
+    later_sizes.sort_unstable();
+    let later_in_progress = match is_gathered_by_column(view, is_elsewhere) {
+        true => later_sizes.iter().rev().take(COLUMNS_AHEAD).sum::<u64>().min(later_bytes),
+        false => later_bytes,
+    };
+
+    let group = |is_early: bool, bytes: u64, bytes_in_progress: u64| {
+        let own = view.columns.iter().zip(&early).filter(|(_, of_column)| **of_column == is_early);
+        let columns = own.map(|(column, _)| *column).collect();
+        FeatureGroup { view, is_early, columns, bytes, bytes_in_progress }
+    };
+    Ok([group(true, early_bytes, early_bytes), group(false, later_bytes, later_in_progress)])
 }
 
 /// Bytes of the keys that one label gets from maps. Views with the same keys share them.
@@ -110,10 +163,10 @@ pub(super) fn slice_bytes() -> usize {
 }
 
 /// Bytes of the features of one row of a view, roughly.
-fn row_bytes(worker: &Worker, plan: &ViewPlan) -> Result<u64> {
+fn row_bytes(worker: &Worker, plan: &ViewPlan, has_early: bool) -> Result<u64> {
     let mut bytes = least_row_bytes(&plan.features);
     // The segments are opened only if their metadata says more.
-    if is_early(&worker.plan, plan) {
+    if has_early {
         for range in BucketRange::all() {
             for run in worker.snapshot.runs(plan.view.read_history(), range, TimestampUs::MAX)? {
                 bytes = bytes.max(match plan.events {
@@ -155,12 +208,11 @@ pub(super) fn aggregate_bytes(plan: &ViewPlan, run: &dyn RowSource) -> u64 {
 }
 
 /// Bytes of the encoded features of one label that wait to be written, at most.
-fn waiting_bytes(plan: &ServicePlan, of_views: &[u64]) -> u64 {
+fn waiting_bytes(plan: &ServicePlan, groups: &[FeatureGroup<'_>]) -> u64 {
     let columns = |early: bool| {
-        let views = plan.views.iter().zip(of_views).filter(move |(view, _)| is_early(plan, view) == early);
-        views.flat_map(|(view, bytes)| {
-            let of_column = bytes.div_ceil(view.columns.len().max(1) as u64);
-            view.columns.iter().map(move |column| (*column, of_column))
+        groups.iter().filter(move |group| group.is_early == early).flat_map(|group| {
+            let of_column = group.bytes.div_ceil(group.columns.len().max(1) as u64);
+            group.columns.iter().map(move |column| (*column, of_column))
         })
     };
     let on_demand = plan.output.fields().iter().enumerate().skip(plan.stored_features());

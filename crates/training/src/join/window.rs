@@ -13,7 +13,7 @@ use arrow::{
     array::{Array, ArrayRef, RecordBatch, UInt32Array},
     compute::{concat, take},
 };
-use lineate_node::{OnDemandInput, OnDemandPlan, ViewPlan};
+use lineate_node::{OnDemandInput, OnDemandPlan};
 use lineate_segment::{logical_hash::ColumnHasher, run::column_bytes};
 use lineate_types::{BucketRange, BucketRanges};
 
@@ -23,7 +23,7 @@ use super::{
     elsewhere::{Received, match_elsewhere, ranges_elsewhere},
     labels::{SortedLabels, times_of},
     matches::{Found, RunMatches, held_bytes, match_range},
-    memory::{Room, is_early},
+    memory::{Room, early_features},
     parts::{Parts, next_rows},
     schedule::{Schedule, Task},
     workers,
@@ -68,7 +68,7 @@ struct WindowJoin<'j> {
     /// The rows of its row groups. `None` if the window is only hashed.
     group_rows: Option<usize>,
     buffers: Buffers,
-    /// For views that are joined before anything is written.
+    /// For features that are joined before anything is written.
     early_room: Room,
     later_room: Room,
 }
@@ -77,9 +77,11 @@ struct ViewState {
     /// The view whose tasks find its rows and gather its features: itself, or an earlier alias with the same rows.
     joined_by: usize,
     shares: Vec<Share>,
+    /// For each of its features, whether that is joined before anything is written.
+    early_features: Vec<bool>,
     matches: Mutex<Vec<RunMatches>>,
     found: Mutex<Found>,
-    /// Kept until all features are gathered.
+    /// Kept until all features of a phase are gathered.
     answers: Mutex<Option<Arc<Answers>>>,
     features_left: AtomicUsize,
     /// Bytes of rows that other nodes returned, or that were computed from events.
@@ -229,7 +231,8 @@ fn run_tasks(
     let all = before_later + later.tasks();
     let on_done = |done: usize| report(done as f64 / all as f64);
     let threads = threads::available();
-    let work = |task| state.work(task, None);
+    state.begin_phase(true);
+    let work = |task| state.work(task, &state.early_room, None);
     let early = workers::run(threads, early, work, on_done);
     let early = early.and_then(|()| match before_later > of_early {
         true => workers::run(threads, on_demand, work, |done| on_done(of_early + done)),
@@ -241,7 +244,8 @@ fn run_tasks(
     }
     state.inputs.values().for_each(|values| lock(values).clear());
     let groups = files.map(|files| files.row_groups(state.rows())).transpose()?.map(Mutex::new);
-    let work = |task| state.work(task, groups.as_ref());
+    state.begin_phase(false);
+    let work = |task| state.work(task, &state.later_room, groups.as_ref());
     workers::run(threads, later, work, |done| on_done(before_later + done))?;
     if let Some(groups) = groups {
         let groups = groups.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -262,17 +266,17 @@ fn view_states(join: &Join<'_>, labels: &SortedLabels) -> Vec<ViewState> {
                 && plan.has_rows_of(other)
                 && state.shares.iter().all(|share| matches!(share, Share::Here(_)))
         });
-        let joined_by = earlier.unwrap_or(number);
+        let elsewhere = ranges_elsewhere(join.worker, plan, labels.of_view(number));
         views.push(ViewState {
-            joined_by,
-            shares: shares(ranges_elsewhere(join.worker, plan, labels.of_view(number))),
+            joined_by: earlier.unwrap_or(number),
+            shares: shares(elsewhere),
+            early_features: early_features(&join.worker.plan, plan, !elsewhere.is_empty()),
             matches: Mutex::default(),
             found: Mutex::default(),
             answers: Mutex::default(),
             features_left: AtomicUsize::new(0),
             received: AtomicUsize::new(0),
         });
-        *views.get_mut(joined_by).expect(VIEW).features_left.get_mut() += plan.positions().count();
     }
     views
 }
@@ -292,21 +296,38 @@ impl WindowJoin<'_> {
         self.join.spine.read(self.window, &[column])?.collect()
     }
 
-    /// Plans the views that are joined before anything is written, or all others and the columns of the spine.
-    fn schedule(&self, early: bool) -> Schedule {
+    /// For each view, the columns that its tasks gather before anything is written, or else afterwards.
+    fn columns_of_phase(&self, early: bool) -> Vec<Vec<usize>> {
         let first_feature = self.join.spine_columns();
-        let plan = &self.join.worker.plan;
-        let mut views: Vec<(usize, Vec<usize>)> = vec![(0, Vec::new()); self.views.len()];
-        for (view, state) in plan.views.iter().zip(&self.views) {
-            if is_early(plan, view) == early {
-                let (shares, columns) = views.get_mut(state.joined_by).expect(VIEW);
-                *shares = self.view(state.joined_by).shares.len();
-                columns.extend(view.positions().map(|position| first_feature + position));
+        let mut of_views = vec![Vec::new(); self.views.len()];
+        for (view, state) in self.join.worker.plan.views.iter().zip(&self.views) {
+            let own = view.positions().zip(&state.early_features).filter(|(_, is_early)| **is_early == early);
+            let columns = of_views.get_mut(state.joined_by).expect(VIEW);
+            columns.extend(own.map(|(position, _)| first_feature + position));
+        }
+        of_views
+    }
+
+    /// Prepares the views that have features in a phase. A view with features in both phases is matched twice, and counts its labels anew.
+    fn begin_phase(&self, early: bool) {
+        for (state, columns) in self.views.iter().zip(self.columns_of_phase(early)) {
+            if !columns.is_empty() {
+                state.features_left.store(columns.len(), Ordering::Relaxed);
+                state.received.store(0, Ordering::Relaxed);
+                *lock(&state.found) = Found::default();
             }
         }
+    }
+
+    /// Plans the features that are joined before anything is written, or all others and the columns of the spine.
+    fn schedule(&self, early: bool) -> Schedule {
+        let first_feature = self.join.spine_columns();
+        let views = self.views.iter().zip(self.columns_of_phase(early));
+        let views =
+            views.map(|(state, columns)| (if columns.is_empty() { 0 } else { state.shares.len() }, columns));
         // The hashes of a new spine are known, and its columns are copied when they are written.
         let hashed = (0..first_feature).filter(|column| !early && self.column(*column).hasher.is_some());
-        let schedule = Schedule::new(views.into_iter().chain([(0, hashed.collect())]));
+        let schedule = Schedule::new(views.chain([(0, hashed.collect())]));
         match self.group_rows.is_some() && !early {
             true => schedule.and_write(self.columns.len()),
             false => schedule,
@@ -326,9 +347,10 @@ impl WindowJoin<'_> {
         self.join.spine_columns() + self.join.worker.plan.stored_features()
     }
 
-    fn work(&self, task: Task, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
+    /// Performs a task within the memory budget of its phase.
+    fn work(&self, task: Task, room: &Room, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         let began = Instant::now();
-        let done = self.perform(task, groups);
+        let done = self.perform(task, room, groups);
         // The columns of the spine are planned as a view without a cost.
         if let Some(cost) = task.view().and_then(|view| self.join.costs.get(view)) {
             cost.add_time(began.elapsed());
@@ -336,63 +358,62 @@ impl WindowJoin<'_> {
         done
     }
 
-    fn perform(&self, task: Task, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
+    fn perform(&self, task: Task, room: &Room, groups: Option<&Mutex<Vec<RowGroup<'_>>>>) -> Result<()> {
         match task {
-            Task::Match { view, share } => self.match_share(view, share),
+            Task::Match { view, share } => self.match_share(view, share, room),
             Task::Place { view } => self.place(view),
             Task::Column { column, .. } if column < self.join.spine_columns() => self.hash_labels(column),
             Task::Column { column, .. } if (self.first_on_demand()..self.columns.len()).contains(&column) => {
                 self.compute(column)
             }
-            Task::Column { view, column } => self.gather(view, column),
+            Task::Column { view, column } => self.gather(view, column, room),
             Task::Write { column } => self.write(column, groups),
         }
     }
 
-    fn match_share(&self, view: usize, share: usize) -> Result<()> {
+    fn match_share(&self, view: usize, share: usize, room: &Room) -> Result<()> {
         if let Some(matches) = self.labels.take_swept(view) {
             let filled = matches.iter().map(|run| run.labels.len() as u64).sum();
-            return self.hold(view, matches, Found { filled, ..Found::default() });
+            return self.hold(view, matches, Found { filled, ..Found::default() }, room);
         }
         match *self.view(view).shares.get(share).expect(VIEW) {
-            Share::Here(range) => self.match_here(view, range),
-            Share::Elsewhere(ranges) => self.match_elsewhere(view, ranges),
+            Share::Here(range) => self.match_here(view, range, room),
+            Share::Elsewhere(ranges) => self.match_elsewhere(view, ranges, room),
         }
     }
 
-    fn match_here(&self, view: usize, range: BucketRange) -> Result<()> {
+    fn match_here(&self, view: usize, range: BucketRange, room: &Room) -> Result<()> {
         let Join { worker, visibility, costs, .. } = self.join;
         let plan = worker.plan.views.get(view).expect(VIEW);
         let visibility = visibility.get(view).expect(VIEW);
         let (labels, cost) = (self.labels.of_view(view), costs.get(view).expect(VIEW));
         let (matches, found) = match_range(&worker.snapshot, plan, visibility, labels, range, &cost.reads)?;
-        self.hold(view, matches, found)
+        self.hold(view, matches, found, room)
     }
 
     /// Adds matches of this node to those of a view.
-    fn hold(&self, view: usize, matches: Vec<RunMatches>, found: Found) -> Result<()> {
-        let plan = self.join.worker.plan.views.get(view).expect(VIEW);
+    fn hold(&self, view: usize, matches: Vec<RunMatches>, found: Found, room: &Room) -> Result<()> {
         let bytes = held_bytes(&matches);
         self.view(view).received.fetch_add(bytes, Ordering::Relaxed);
-        self.room(plan).take(bytes)?;
+        room.take(bytes)?;
         self.view(view).add(matches, found);
         Ok(())
     }
 
     /// Lets other nodes match some ranges, and matches those here that they fail to.
-    fn match_elsewhere(&self, view: usize, ranges: BucketRanges) -> Result<()> {
+    fn match_elsewhere(&self, view: usize, ranges: BucketRanges, room: &Room) -> Result<()> {
         let Join { worker, costs, .. } = self.join;
         let (plan, state) = (worker.plan.views.get(view).expect(VIEW), self.view(view));
         let mut received = match_elsewhere(worker, plan, self.labels.of_view(view), ranges);
         for range in BucketRange::all().filter(|range| ranges.contains(*range)) {
             worker.cancellation.check()?;
             let Some(Received { matches, found, bytes }) = received.remove(&range) else {
-                self.match_here(view, range)?;
+                self.match_here(view, range, room)?;
                 continue;
             };
             costs.get(view).expect(VIEW).note_elsewhere(range);
             state.received.fetch_add(bytes, Ordering::Relaxed);
-            self.room(plan).take(bytes)?;
+            room.take(bytes)?;
             state.add(matches, found);
         }
         Ok(())
@@ -412,12 +433,11 @@ impl WindowJoin<'_> {
     }
 
     /// Gathers, hashes and encodes a feature. A hidden one has no column, and is only gathered if an expression uses it.
-    fn gather(&self, view: usize, column: usize) -> Result<()> {
+    fn gather(&self, view: usize, column: usize, room: &Room) -> Result<()> {
         let state = self.view(view);
         let answers = lock(&state.answers).clone().expect("invariant: features follow when a view is placed");
         let position = column - self.join.spine_columns();
         let feature = self.join.features.get(&position).expect(COLUMN);
-        let room = self.room(self.join.worker.plan.views.get(view).expect(VIEW));
         let kept = self.inputs.get(&position);
         let mut output = (column < self.columns.len()).then(|| self.begin(column, room));
         if kept.is_some() || output.is_some() {
@@ -521,11 +541,6 @@ impl WindowJoin<'_> {
             encoder.write(batch?.column(0))?;
         }
         encoder.finish()
-    }
-
-    /// The memory budget for the features of a view.
-    fn room(&self, plan: &ViewPlan) -> &Room {
-        if is_early(&self.join.worker.plan, plan) { &self.early_room } else { &self.later_room }
     }
 
     fn view(&self, view: usize) -> &ViewState {
