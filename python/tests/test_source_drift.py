@@ -194,18 +194,28 @@ def test_a_changed_where_may_drop_keys_but_not_change_the_others(shop):
 @pytest.mark.parametrize("setting", ["where", "deleted"])
 def test_changed_conditions_do_not_excuse_the_keys_that_the_table_has_lost(shop, setting):
     name, condition = f"shrunk_{setting}", {"plan": "pro" if setting == "where" else "free"}
-    free = accounts(range(400, 500), plan="free")
-    view = shop.mirror(name, shop.overwrite(name, accounts(range(400), plan="pro") + free), **BY_SOURCE)
+    pro, free = accounts(range(200), plan="pro"), accounts(range(200, 700), plan="free")
+    view = shop.mirror(name, shop.overwrite(name, pro + free), **BY_SOURCE)
     with view.paused():
-        shop.overwrite(name, accounts(range(100), plan="pro") + free)
+        shop.overwrite(name, free)
         view.source[setting] = condition
         view.define(SPEND)
-    assert "it would delete 300 of 500 keys" in view.error("stopped")
-    assert [one.column for one in shop.store.check(f"source:{name}").results[0].findings] == ["(drift)"]
+    assert "lookups keep the earlier values; it would delete 200 of 200 keys" in view.error("stopped")
+    assert "(drift)" in [one.column for one in shop.store.check(f"source:{name}").results[0].findings]
 
-    shop.overwrite(name, accounts(range(400), plan="pro") + free)
+    shop.overwrite(name, pro + free)
     shop.store.resume_source(name)
-    assert view.values("spend", [399, 400]) == [20.5, None]
+    assert view.values("spend", [199, 200]) == [20.5, None]
+
+
+def test_changed_conditions_are_also_excused_beside_an_appended_version(shop):
+    view = shop.mirror("closed", shop.overwrite("closed", accounts(range(200), at=NOW - 2 * DAY, plan="pro")))
+    with view.paused():
+        closed = pa.Table.from_pylist(accounts(range(150), at=NOW - DAY, plan="none"))
+        deltalake.write_deltalake(shop.lake / "closed", closed, mode="append")
+        view.source["deleted"] = {"plan": "none"}
+        view.define(SPEND)
+    assert view.values("spend", [149, 150]) == [None, 11.5]
 
 
 def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):

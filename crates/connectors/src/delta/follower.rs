@@ -62,7 +62,10 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let round = Round::begin(request, &table, &latest, sink)?;
         // `max_drift` measures all new versions as one. Singly, each could stay within it, and a broken one would block its repair.
         let has_max_drift = request.source.max_drift.is_some();
-        position.reread |= has_max_drift && position.version.is_some_and(|last| last + 1 < latest.version());
+        // Only a whole reading is excused for what new conditions do, so it also takes in a single new version.
+        let has_new_conditions = is_mirror(request) && position.conditions != conditions_checksum(request);
+        let new_versions = position.version.map_or(0, |last| latest.version().saturating_sub(last));
+        position.reread |= has_max_drift && (new_versions > 1 || (new_versions == 1 && has_new_conditions));
         let skips_versions = has_max_drift && position.reread;
         if let Some(last) = position.version.filter(|last| *last < latest.version() && !skips_versions) {
             round.review_hidden_rows(&mut position, sink)?;

@@ -29,7 +29,7 @@ pub use rows::{
     LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
 #[doc(hidden)]
-pub use rows::{FeatureDrift, ValueDrift};
+pub use rows::{FeatureDrift, KeyTest, ValueDrift};
 #[doc(hidden)]
 pub use sources::{Content, Envelope, Messages, RowHistory, RowTiming, SourceState, SourceStatus};
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};

@@ -124,6 +124,9 @@ pub struct PlannedLoad {
     pub notices: Vec<Notice>,
 }
 
+/// Says whether a key is in some set. Internal.
+pub type KeyTest = dyn Fn(&EntityKey) -> bool + Send + Sync;
+
 /// How far a load would move the current values of a whole view. Internal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ValueDrift {

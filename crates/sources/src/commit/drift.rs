@@ -11,7 +11,7 @@ use std::{
 use lineate_ledger::graph::grouped;
 use lineate_node::{
     Node, Result,
-    api::{OnProgress, ValueDrift},
+    api::{KeyTest, OnProgress, ValueDrift},
     impact::{self, Origin},
     sources::write::SourceRows,
 };
@@ -22,11 +22,11 @@ use lineate_state::{
     command::{DriftState, DriftStatistic, SourceMode, SourcePosition, SourceStep},
     meta::{ModelState, StoredSource},
 };
-use lineate_types::{Name, TimestampUs, ViewDefinition};
+use lineate_types::{EntityKey, Name, TimestampUs, ViewDefinition};
 use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
-use super::SourceWriter;
+use super::{SourceWriter, table_keys::TableKeys};
 
 /// A view with fewer keys moves far by chance.
 const LEAST_KEYS: u64 = 100;
@@ -37,16 +37,6 @@ const LISTED_STATISTICS: usize = 50;
 const NAMED_MODELS: usize = 3;
 /// A message with up to so many statistics fits into an error and an alert.
 const UNCUT_STATISTICS: usize = 5;
-
-/// How much of its table a reading has.
-#[derive(Clone, Copy)]
-pub(super) enum Extent {
-    Part,
-    /// All rows, of which `where` and `deleted` have excluded some.
-    Whole {
-        excluded_rows: u64,
-    },
-}
 
 /// A statistic above the limit.
 #[derive(Default)]
@@ -62,22 +52,22 @@ struct Excess {
 type Excesses = BTreeMap<DriftStatistic, Excess>;
 
 impl SourceWriter<'_> {
-    /// Lets a step go on if its rows are within `max_drift` or accepted.
+    /// Lets a step go on if its rows are within `max_drift` or accepted. It has `table_keys` if the rows come from the whole table, which
+    /// was read under new conditions.
     ///
     /// # Errors
     /// [`Refusal::PositionChanged`] if it has stopped the source instead. Otherwise those of a load.
     pub(super) async fn check_drift(
         &mut self,
         rows: &SourceRows,
-        extent: Extent,
+        table_keys: Option<TableKeys>,
         step: &mut SourceStep,
     ) -> Result<()> {
         let StoredSource { project, source, .. } = &self.stored;
-        let remembered =
-            self.node.meta().read().source(project, &source.view).and_then(|now| now.drift.clone());
+        let remembered = self.remembered_drift();
         let has_new_conditions = remembered.as_ref().is_some_and(|state| state.has_new_conditions);
         step.drift = (remembered.as_ref()).map(|_| DriftState {
-            has_new_conditions: has_new_conditions && matches!(extent, Extent::Part),
+            has_new_conditions: has_new_conditions && table_keys.is_none(),
             ..DriftState::default()
         });
         let Some(limit) = source.max_drift.filter(|_| self.stored_position().is_some()) else {
@@ -85,11 +75,7 @@ impl SourceWriter<'_> {
         };
 
         // Other conditions are meant to add and remove keys, but not to change the keys that stay.
-        let newly_excluded_rows = match extent {
-            Extent::Whole { excluded_rows } if has_new_conditions => Some(excluded_rows),
-            _ => None,
-        };
-        let measured = self.measure_drift(rows, newly_excluded_rows).await?;
+        let measured = self.measure_drift(rows, table_keys).await?;
         let (node, of_versions) = (self.node.clone(), measured.clone());
         let excesses = spawn_blocking(move || find_excesses(&node, &of_versions, limit)).await?;
         let accepted = remembered.map(|state| state.accepted).unwrap_or_default();
@@ -120,6 +106,12 @@ impl SourceWriter<'_> {
         Err(Refusal::PositionChanged.into())
     }
 
+    /// What the last step has stored for `max_drift`.
+    pub(super) fn remembered_drift(&self) -> Option<DriftState> {
+        let StoredSource { project, source, .. } = &self.stored;
+        self.node.meta().read().source(project, &source.view).and_then(|now| now.drift.clone())
+    }
+
     /// Has the task of a table compare it as a whole, even if it is unchanged.
     ///
     /// # Errors
@@ -139,16 +131,17 @@ impl SourceWriter<'_> {
     async fn measure_drift(
         &self,
         rows: &SourceRows,
-        newly_excluded_rows: Option<u64>,
+        table_keys: Option<TableKeys>,
     ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
+        let is_in_table =
+            table_keys.map(|keys| Arc::new(move |key: &EntityKey| keys.may_have(key)) as Arc<KeyTest>);
         let newest = &self.targets.newest;
         let listed = self.node.tasks().list_work("load", Some(newest.project.clone()), newest.to_string());
         let progress: OnProgress = listed.following(Arc::new(|_| ()));
         let (node, rows, targets) = (self.node.clone(), rows.clone(), self.targets.clone());
         let measuring = move |cancellation: Cancellation| async move {
             let (replica, notices) = (node.replica(), node.writes().notices());
-            rows.drift(replica, notices, &targets.receivers, newly_excluded_rows, &progress, &cancellation)
-                .await
+            rows.drift(replica, notices, &targets.receivers, is_in_table, &progress, &cancellation).await
         };
         let mut measured = self.node.tasks().work(measuring).await?;
         measured.retain(|(_, drift)| drift.view_keys >= LEAST_KEYS);

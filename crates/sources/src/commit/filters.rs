@@ -14,15 +14,14 @@ use super::SourceWriter;
 use crate::messages::FilterCounts;
 
 impl SourceWriter<'_> {
-    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`. Also returns how many rows the conditions
-    /// have left out or deleted.
-    pub(super) fn select_rows(&self, messages: Messages) -> Result<(Messages, u64)> {
+    /// The rows of a table that meet `where`, with `__deleted` in those that meet `deleted`.
+    pub(super) fn select_rows(&self, messages: Messages) -> Result<Messages> {
         if self.stored.source.filter.is_none() && self.stored.source.deleted.is_none() {
-            return Ok((messages, 0));
+            return Ok(messages);
         }
         let (selected, counts) = self.targets.converter.select_rows(messages)?;
         self.count_filtered(&counts);
-        Ok((selected, counts.skipped + counts.deleted_rows))
+        Ok(selected)
     }
 
     /// The next step stores which paths have come. The number of skipped messages is not stored, so each task counts anew.

@@ -22,6 +22,7 @@ mod row_versions;
 mod second_rows;
 mod spool;
 mod superseded_states;
+mod table_keys;
 mod writer;
 
 pub(crate) use batches::ConvertedBatch;

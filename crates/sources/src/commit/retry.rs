@@ -234,7 +234,7 @@ impl SourceWriter<'_> {
                 return Ok(Some(unreadable(rejected, error)));
             }
         }
-        let (selected, _) = self.select_rows(rejected.message()?)?;
+        let selected = self.select_rows(rejected.message()?)?;
         Ok((!selected.envelopes.is_empty()).then_some(selected))
     }
 

@@ -22,20 +22,20 @@ use lineate_node::{
     },
 };
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
-use lineate_segment::schema::{DELETED_COLUMN, EntityKeys, ViewSchema};
+use lineate_segment::schema::{DELETED_COLUMN, ViewSchema};
 use lineate_state::{
     catalog::sources::{Changes, Origin, TIMESTAMP, name_in_data},
     command::SourceStep,
     level::Level,
 };
-use lineate_types::{BucketRange, EventIdentity, Hash, KeyType, Name, TimestampUs, ViewDefinition};
+use lineate_types::{BucketRange, EventIdentity, Name, TimestampUs, ViewDefinition};
 
 use super::{
     SourceWriter,
     appended_states::LatestStates,
     comparison::{Comparison, Differences, RejectedKeys, SpooledTable},
-    drift::Extent,
     lingering_keys::LingeringKeys,
+    table_keys::{TableKeys, fingerprints},
 };
 use crate::messages::{Converted, RejectedChange, rejected_rows};
 
@@ -64,8 +64,8 @@ pub(crate) struct SpooledRows<'a> {
     has_removals: bool,
     /// The earliest created time of its rows in the newest version.
     first_created: Option<i64>,
-    /// How many rows `where` has left out, or `deleted` has turned into deletions.
-    excluded_rows: u64,
+    /// `None` unless `max_drift` needs them.
+    table_keys: Option<TableKeys>,
 }
 
 /// Canonical rows of a view in an upload, under the names that it expects in data.
@@ -93,7 +93,7 @@ impl<'a> SourceWriter<'a> {
             states: self.may_hide_states().then(LatestStates::default),
             has_removals: false,
             first_created: None,
-            excluded_rows: 0,
+            table_keys: self.begin_table_keys(),
             has_unreadable: false,
             lingering: LingeringKeys::none(),
         })
@@ -105,8 +105,10 @@ impl<'a> SourceWriter<'a> {
     /// The disk is full.
     pub(crate) async fn spool(&self, load: &mut SpooledRows<'a>, messages: Messages) -> Result<()> {
         self.survey_unselected(&messages, &mut load.lingering).await?;
-        let (messages, excluded_rows) = self.select_rows(messages)?;
-        load.excluded_rows += excluded_rows;
+        if let Some(keys) = &mut load.table_keys {
+            self.add_unselected_keys(keys, &messages).await?;
+        }
+        let messages = self.select_rows(messages)?;
         load.has_unreadable |= matches!(messages.content, Content::Unreadable(_));
         load.rejected_keys.covers_all |= load.has_unreadable;
         load.has_removals |=
@@ -114,8 +116,11 @@ impl<'a> SourceWriter<'a> {
         let latest = messages.envelopes.iter().filter_map(|envelope| envelope.time).max();
         load.earliest =
             messages.envelopes.iter().filter_map(|envelope| envelope.time).chain(load.earliest).min();
-        let Converted { rows, rejected, rejected_keys, .. } =
-            self.convert_table_rows(messages, &mut load.lingering).await?;
+        let converted = self.convert_table_rows(messages, &mut load.lingering).await?;
+        if let Some(keys) = &mut load.table_keys {
+            self.add_converted_keys(keys, &converted)?;
+        }
+        let Converted { rows, rejected, rejected_keys, .. } = converted;
         if let Some(keys) = &mut load.keys {
             let view = &self.targets.newest;
             // The key of a rejected row has not vanished.
@@ -227,16 +232,14 @@ impl<'a> SourceWriter<'a> {
         let Some(how) = comparison else {
             self.store_findings(&findings, &mut step);
             let rows = SourceRows::Converted(files);
-            self.check_drift(&rows, Extent::Part, &mut step).await?;
+            self.check_drift(&rows, None, &mut step).await?;
             return self.load(rows, rejected, step).await;
         };
         let is_whole = snapshot.is_some();
         let table = SpooledTable { files, rejected_keys: load.rejected_keys, is_whole };
         let Differences { rows, written, vanished, restored_until, .. } =
             self.compare(table, origin, how).await?;
-        let extent =
-            if is_whole { Extent::Whole { excluded_rows: load.excluded_rows } } else { Extent::Part };
-        self.check_drift(&rows, extent, &mut step).await?;
+        self.check_drift(&rows, load.table_keys.filter(|_| is_whole), &mut step).await?;
         if how.deletes {
             findings.doubts.remove(&LastingDoubt::HiddenRow);
             if vanished > 0
@@ -442,19 +445,6 @@ pub(super) fn fields_in_data(view: &ViewDefinition) -> Vec<Field> {
 fn in_data(field: &Field, view: &ViewDefinition) -> Field {
     let from = Name::new(field.name().as_str()).ok().and_then(|name| view.source_of(&name));
     field.clone().with_name(from.unwrap_or(field.name()))
-}
-
-/// The fingerprints of the keys of rows, whose first columns they are.
-fn fingerprints(rows: &RecordBatch, view: &ViewDefinition) -> Result<Vec<u128>> {
-    let columns: Vec<(&ArrayRef, KeyType)> =
-        rows.columns().iter().zip(view.keys.iter().map(|key| key.key_type)).collect();
-    let (keys, mut key) = (EntityKeys::of_rows(&columns, rows.num_rows())?, Vec::new());
-    let fingerprint = |row| {
-        key.clear();
-        keys.encode_into(row, &mut key)?;
-        Ok(Hash::of(&key).as_bytes().first_chunk().map_or(0, |half| u128::from_le_bytes(*half)))
-    };
-    (0..rows.num_rows()).map(fingerprint).collect()
 }
 
 /// Deletions of the keys of rows, as a snapshot would have them.

@@ -180,7 +180,6 @@ impl MessageConditions {
             if is_selected {
                 envelopes.push(envelope.clone());
                 deletions.push(selection == Selection::Deleted || is_marked);
-                counts.deleted_rows += u64::from(selection == Selection::Deleted);
             } else {
                 counts.skipped += 1;
             }
@@ -228,7 +227,6 @@ impl MessageConditions {
                 Selection::Deleted => {
                     fields.set(DELETED_COLUMN, "true");
                     selected.push(fields.to_bytes());
-                    counts.deleted_rows += 1;
                 }
                 Selection::Outside | Selection::OtherKey => {
                     counts.skipped += 1;

@@ -25,8 +25,6 @@ pub(crate) use rejected::{Rejected, RejectedChange, rejected_rows};
 pub(crate) struct FilterCounts {
     /// The messages that `where` has left out.
     pub(crate) skipped: u64,
-    /// The rows of a table that `deleted` has turned into deletions.
-    pub(crate) deleted_rows: u64,
     /// Whether any message was compared.
     pub(crate) has_compared: bool,
     /// The paths that some message has had.

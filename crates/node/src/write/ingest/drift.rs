@@ -16,7 +16,7 @@ use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_statistics::{Bins, Counts, Drift, Kind, Values, reference::without_rare};
 use lineate_types::{EntityKey, Hash, Name, TimestampUs, ViewDefinition};
 
-use crate::api::{FeatureDrift, ValueDrift};
+use crate::api::{FeatureDrift, KeyTest, ValueDrift};
 
 /// The bins of a feature follow from so many values, or from fewer if these take more bytes.
 const SAMPLED_VALUES: usize = 8_192;
@@ -30,8 +30,8 @@ const END_OF_TIME: TimestampUs = TimestampUs(i64::MAX / 2);
 struct Population<'a> {
     /// Rows with earlier event times have expired.
     served_from: TimestampUs,
-    /// The rows that new conditions exclude. If there are new conditions, only the values of the keys that stay are compared.
-    newly_excluded_rows: Option<u64>,
+    /// With new conditions, whether the table has a row for a key. Only the keys that stay or that it has lost are compared then.
+    is_in_table: Option<&'a KeyTest>,
     is_being_erased: &'a dyn Fn(&EntityKey) -> bool,
 }
 
@@ -57,7 +57,7 @@ struct FeatureCounts<'v> {
 /// A segment is missing or damaged, or the work is cancelled.
 pub(super) fn measure(
     load: &PendingLoad<'_>,
-    newly_excluded_rows: Option<u64>,
+    is_in_table: Option<&KeyTest>,
     on_keys: impl Fn(u64),
 ) -> Result<ValueDrift> {
     // A table may drop a person whose erasure still waits for its sweep.
@@ -72,7 +72,7 @@ pub(super) fn measure(
     // The lookups also return expired rows, or a source that has stood still for its `ttl` would have nothing to compare with.
     let now = load.committed_at();
     let served_from = view.ttl.map_or(TimestampUs::MIN, |ttl| now.saturating_sub(ttl));
-    let population = Population { served_from, newly_excluded_rows, is_being_erased: &is_being_erased };
+    let population = Population { served_from, is_in_table, is_being_erased: &is_being_erased };
     let without_ttl = ViewDefinition { ttl: None, ..view.clone() };
     let load = PendingLoad { view: &without_ttl, ..*load };
     let mut drift = population.measure_at(&load, now, &on_keys)?;
@@ -97,7 +97,7 @@ impl Population<'_> {
         let (mut drift, mut visited) = (ValueDrift::default(), 0);
         load.look_up(at, true, |compared| {
             let Selection { before, after } = self.select(compared);
-            let with_all_keys = Population { newly_excluded_rows: None, ..*self };
+            let with_all_keys = Population { is_in_table: None, ..*self };
             drift.view_keys += with_all_keys.select(compared).before.true_count() as u64;
             for key in before.values().set_indices() {
                 drift.keys += 1;
@@ -118,12 +118,6 @@ impl Population<'_> {
             on_keys(visited);
             Ok(ControlFlow::Continue(()))
         })?;
-
-        // If 600 keys go, and new conditions exclude only 100 rows, the table itself has lost at least 500 keys.
-        if let Some(excluded_rows) = self.newly_excluded_rows {
-            drift.deleted_keys = (drift.view_keys - drift.keys).saturating_sub(excluded_rows);
-            drift.keys = drift.view_keys;
-        }
 
         for FeatureCounts { name, bins, before, after, .. } in features {
             let Drift { distance, missing, .. } = Drift::watched(&bins, &before, &after);
@@ -169,8 +163,8 @@ impl Population<'_> {
             let stays = old.is_some() && is_served(new);
             if key.as_ref().is_some_and(self.is_being_erased) {
                 (false, false)
-            } else if self.newly_excluded_rows.is_some() {
-                (stays, stays)
+            } else if let Some(is_in_table) = self.is_in_table {
+                (stays || (is_served(old) && !key.as_ref().is_some_and(is_in_table)), stays)
             } else {
                 (stays || is_served(old), is_served(new))
             }

@@ -1,5 +1,7 @@
 //! The drift of a source's load. Its segments are written as for the load, measured, and removed again.
 
+use std::sync::Arc;
+
 use lineate_replica::{Cancellation, Replica, read::PendingLoad, system};
 use lineate_types::{Hash, Requester, ViewDefinition};
 
@@ -9,15 +11,15 @@ use super::{
 };
 use crate::{
     Result,
-    api::{Freshness, OnProgress, Progress, ValueDrift},
+    api::{Freshness, KeyTest, OnProgress, Progress, ValueDrift},
     write::{Receiver, RecentNotices},
 };
 
 impl SourceRows {
     /// How far these rows would move each version that gets some. Commits nothing.
     ///
-    /// If the conditions of the source are new, `newly_excluded_rows` is the number of rows that they exclude. That many keys may go then,
-    /// and only the values of the keys that stay are compared.
+    /// If the source has new conditions, `is_in_table` says whether its table has a row for a key, whatever the conditions make of that row.
+    /// Keys that come are then left out, and so are those that go although the table has them.
     ///
     /// # Errors
     /// A file does not fit, the disk is full, or a segment is damaged.
@@ -26,7 +28,7 @@ impl SourceRows {
         replica: &Replica,
         notices: &RecentNotices,
         receivers: &[Receiver],
-        newly_excluded_rows: Option<u64>,
+        is_in_table: Option<Arc<KeyTest>>,
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<Vec<(ViewDefinition, ValueDrift)>> {
@@ -64,6 +66,7 @@ impl SourceRows {
             let up_to = replica.commands.read_present(Freshness::default()).await?;
             let view = widest_version(replica.meta().catalog(), &receiver.view);
             let (replica, progress, cancellation) = (replica.clone(), progress.clone(), cancellation.clone());
+            let is_in_table = is_in_table.clone();
             let measuring = tokio::task::spawn_blocking(move || {
                 let load = PendingLoad {
                     replica: &replica,
@@ -76,7 +79,7 @@ impl SourceRows {
                 let on_keys = |done| {
                     progress(Progress { phase: "measuring drift", done, total: None, unit: "rows", rows: 0 })
                 };
-                let drift = drift::measure(&load, newly_excluded_rows, on_keys);
+                let drift = drift::measure(&load, is_in_table.as_deref(), on_keys);
                 drop(lease);
                 drift.map(|drift| (view, drift))
             });
