@@ -255,6 +255,25 @@ def test_apply_warns_if_a_feature_rounds_the_float_of_another(store):
     assert "shown: " in warning and "CAST(0.5 AS DECIMAL(2, 1))" in warning
 
 
+@pytest.mark.parametrize(
+    ("value", "expression", "is_warned"),
+    [
+        ("price * NUMBER", "round(paid__half_1d, 2)", True),
+        ("round(price * NUMBER, 2)", "paid__half_1d = 0.06", True),
+        ("price * NUMBER", "paid__half_1d * 2", False),
+        ("price * rate * NUMBER", "round(paid__half_1d, 2)", False),
+    ],
+)
+def test_apply_warns_if_a_feature_rounds_the_float_of_a_window(store, value, expression, is_warned):
+    cast = "CAST(0.5 AS DECIMAL(2, 1))"
+    sales = lineate.View("sales", ITEM, {"price": "decimal(12,2)", "rate": "float64"}, identity="row")
+    for number, expected in (("0.5", is_warned), (cast, False)):
+        half = lineate.Sum(value.replace("NUMBER", number), over="1d")
+        paid = lineate.Aggregates("paid", ITEM, events=sales, features={"half": half})
+        plan = store.plan(lineate.Service("invoices", [paid], on_demand={"shown": expression}))
+        assert [cast in one for one in plan.warnings if WARNING in one] == [True] * expected
+
+
 def test_a_quotient_with_a_length_keeps_its_fraction_or_warns(store):
     with pytest.warns(lineate.DataWarning, match="drops the fraction"):
         assert ids(store, "SELECT 3 / n FROM (SELECT cardinality([1, 2]) AS n)") == [1]

@@ -309,12 +309,15 @@ impl Reviewer<'_> {
     /// What a service probably does not mean as it is written.
     pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
         let Some(on_demand) = &service.on_demand else { return Vec::new() };
-        let columns = on_demand::columns(self.catalog, service);
-        let (mut doubts, mut floats) = (Vec::new(), BTreeMap::new());
+        let mut columns = on_demand::columns(self.catalog, service);
+        let of_windows = self.floats_of_windows(service, &mut columns);
+        let mut floats: BTreeMap<&str, String> =
+            of_windows.iter().map(|(column, text)| (column.as_str(), text.clone())).collect();
+        let mut doubts = Vec::new();
         for feature in &on_demand.features {
             let mut warnings = self.engine.warnings(&feature.expression, &columns);
 
-            // Exact arithmetic follows a float through another feature no more than through a list, in which the engine can see it.
+            // Exact arithmetic follows a float through a window or another feature no more than through a list, in which the engine can see it.
             let is_inexact = |warning: &String| warning.starts_with(INEXACT_ARITHMETIC);
             let whole = written_out(&feature.expression, &floats);
             if whole != feature.expression && !warnings.iter().any(is_inexact) {
@@ -327,6 +330,51 @@ impl Reviewer<'_> {
             doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
         }
         doubts
+    }
+
+    /// For each window of a service that computes a float from decimals, its column and an expression that loses digits in the same way.
+    /// Adds the columns of the events to `columns`, under names that no feature can have.
+    ///
+    /// For `sum: price * 0.5`, the expression is like `(make_array(__price_3 * 0.5)[1] + 0)`.
+    fn floats_of_windows(
+        self,
+        service: &ServiceDefinition,
+        columns: &mut Vec<(String, DataType)>,
+    ) -> Vec<(String, String)> {
+        let mut floats = Vec::new();
+        for feature in &service.features {
+            // The expressions of a shared view are private.
+            let view = self.catalog.view_by_id(feature.view).filter(|view| view.project == service.project);
+            let Some((view, aggregate)) =
+                view.zip(view.and_then(|view| view.aggregate(feature.feature.as_str())))
+            else {
+                continue;
+            };
+            let addition = match aggregate.function.as_str() {
+                "sum" | "avg" => " + 0",
+                "min" | "max" => "",
+                _ => continue,
+            };
+            let Some(value) = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)
+            else {
+                continue;
+            };
+            let inputs = self.event_expressions(view).remove(value.text.as_str()).unwrap_or_default();
+            let has_decimal = inputs.iter().any(|(_, input)| matches!(input, DataType::Decimal { .. }));
+            if !has_decimal || feature.data_type(view) != Some(DataType::Float64) {
+                continue;
+            }
+
+            let mut new_names = BTreeMap::new();
+            for (name, data_type) in &inputs {
+                let new_name = format!("__{name}_{}", columns.len());
+                columns.push((new_name.clone(), data_type.clone()));
+                new_names.insert(name.as_str(), new_name);
+            }
+            let text = written_out(&value.text, &new_names);
+            floats.push((feature.column(), format!("(make_array({text}\n)[1]{addition})")));
+        }
+        floats
     }
 
     /// The zone that the steps of a new version of some aggregates would follow.
