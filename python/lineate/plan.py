@@ -138,4 +138,7 @@ def is_confirmed(question: str) -> bool:
     """Asks on the terminal or in a notebook. Without either, nothing is confirmed."""
     if not (sys.stdin and sys.stdin.isatty()) and "ipykernel" not in sys.modules:
         return False
-    return input(f"{question} Type yes to confirm: ").strip() == "yes"
+    try:
+        return input(f"{question} Type yes to confirm: ").strip() == "yes"
+    except (EOFError, NotImplementedError):  # A kernel raises the second if its notebook runs without a person.
+        return False

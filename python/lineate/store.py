@@ -401,6 +401,8 @@ class Store:
         `past` of the view, or else `"restate"`.
         """
         replace = replace.node if isinstance(replace, Load) else replace
+        if isinstance(replace, bool):
+            raise WrongTypeError('`replace` takes the load that it replaces, or `"all"` for all loads of the view')
         check_texts(name=name, once=once, replace=replace, reason=reason)
         _check_columns(columns)
         if once is not None:

@@ -1,7 +1,9 @@
 """`ingest --replace all` makes some rows the only load of a view, in one step."""
 
+import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from types import ModuleType
 
 import lineate
 import pandas as pd
@@ -54,6 +56,20 @@ def test_other_rows_need_a_confirmation_and_then_are_the_only_ones(shared, monke
     monkeypatch.setattr("lineate.withdrawals.is_confirmed", lambda _: True)
     assert shared.ingest(view, iter([rows(a=1), rows(b=2)]), replace="all") == 2
     assert served(shared, "asked") == [1, 2, None]
+
+
+def test_a_notebook_without_a_person_is_told_how_to_confirm(shared, monkeypatch):
+    def refuse_input(_):
+        raise NotImplementedError("this frontend does not support input requests")
+
+    view = defined(shared, "headless")
+    shared.ingest(view, rows(a=1))
+    monkeypatch.setitem(sys.modules, "ipykernel", ModuleType("ipykernel"))
+    monkeypatch.setattr("builtins.input", refuse_input)
+    with pytest.raises(lineate.ConflictError, match="`yes=True` confirms it"):
+        shared.ingest(view, rows(a=2), replace="all")
+    with pytest.raises(lineate.WrongTypeError, match='or `"all"`'):
+        shared.ingest(view, rows(a=2), replace=True)
 
 
 def test_a_load_that_arrives_during_the_question_is_asked_about_too(shared, monkeypatch, capsys):

@@ -125,6 +125,9 @@ impl From<DataFusionError> for Error {
                 let advice = "cast them, as in `CAST(doc ->> 'a' AS DOUBLE)`";
                 (ErrorKind::Invalid, format!("{function} takes no arguments of these types; {advice}"))
             }
+            DataFusionError::Internal(why) if why.starts_with("No functions registered") => {
+                (ErrorKind::Invalid, OVER_IN_EXPRESSION.to_owned())
+            }
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
@@ -143,6 +146,10 @@ impl From<DataFusionError> for Error {
 
 /// The engine takes arguments that fit none of several signatures for a bug of its own. This follows the function in its message.
 const NO_SIGNATURE: &str = " failed to match any signature";
+
+/// The error for `lag(x) OVER (…)` in a feature or a rule, whose engine has no functions over several rows.
+const OVER_IN_EXPRESSION: &str = "an expression sees one row, so it cannot have `OVER`; for earlier events, use an aggregate such as \
+                                  `last_k` (docs/events.md), or a derived view";
 
 /// The error for `map[column]`.
 const COMPUTED_KEY: &str = "the key in `map[key]` must be a constant; for a key from a column, write `map_extract(map, key)[1]`, \
@@ -257,6 +264,9 @@ fn of_unsupported(what: &str) -> String {
 /// Describes an error of a calculation. A large decimal that meets a quotient or a constant is converted to its type.
 fn of_value(cause: &ArrowError) -> String {
     let message = cause.to_string();
+    if message.contains("Invalid timezone") {
+        return format!("{message}; write a name such as 'America/New_York', or an offset such as '-05:00'");
+    }
     if message.contains("Cannot cast to Decimal128(38, 17)") {
         return format!("{message}; beside a quotient or an average, cast such a value to DECIMAL(60, 10)");
     }

@@ -224,7 +224,7 @@ impl<'a> Parser<'a> {
         let word = self.word();
         match word.to_ascii_lowercase().as_str() {
             "decimal" => {
-                self.expect("(")?;
+                self.expect("(").map_err(|_| "give its digits and its places, as in `decimal(18,2)`")?;
                 let precision = self.number(1, 38)?;
                 self.expect(",")?;
                 let scale = self.number(0, precision)?;

@@ -130,7 +130,10 @@ impl Child {
     fn early_end(&mut self) -> Failure {
         let last_words = self.last_words.recv_timeout(Duration::from_secs(5)).unwrap_or_default();
         if last_words.contains("No module named") {
-            return Failure::Outage(format!("its reader in Python does not start: {last_words}; {INSTALL}"));
+            return Failure::Outage(format!(
+                "its reader in Python does not start: {last_words}; {INSTALL}, name another interpreter in the setting `python`, or list \
+                 `PYTHONPATH` in the `environment` of the connection"
+            ));
         }
         // The signal does not change the status of a process that has ended.
         let status = self.process.kill().and_then(|()| self.process.wait());

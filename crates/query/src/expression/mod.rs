@@ -373,6 +373,7 @@ mod tests {
             ("uuid()", "`uuid` does not"),
             ("version()", "`version` does not"),
             ("sum(amount)", "sum"),
+            ("lag(amount) OVER (ORDER BY amount)", "cannot have `OVER`"),
             ("(SELECT 1)", "is not a value of one row"),
             ("amount + tip", "tip"),
             ("make_array(amount)", "single values; take an element"),
