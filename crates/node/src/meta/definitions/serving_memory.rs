@@ -47,7 +47,7 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
             least_bytes -= folded * per_event.saturating_sub(per_folded_event) as u64;
             lines.push(format!(
                 "{large} needs only about {per_folded_event} bytes for each that is older than {kept}: {:.1} MiB in all, if \
-                 every key is so large",
+                 every key is so large, and some hundred events for each key and window",
                 least_bytes as f64 / MIB
             ));
         }
