@@ -37,6 +37,9 @@ class _Relay:
     stop: Callable[[], object]
 
     def __init__(self, address: str, port: int) -> None:
+        # Keeps the server running if another `Store` has started it. A store without a console lets it end, so that
+        # opening a directory again can change its `connections`.
+        self._owner = _program.owner_of(address)
         if earlier := _relays.get(port):
             earlier.stop()
         words = [_program.program(), "ui", "--addr", address, "--port", str(port), "--no-open", "--format", "json"]
@@ -56,9 +59,6 @@ class _Relay:
                 log.seek(0)
                 raise _program._error(log.read().decode(errors="replace"))
         self.address, self.link, self.port = address, ConsoleLink(url), urlsplit(url).port
-        # Keeps the server running if another `Store` has started it. A store without a console lets it end, so that
-        # opening a directory again can change its `connections`.
-        self._owner = _program.owner_of(address)
         _relays[self.port] = self
 
     def serves(self, address: str, port: int | None) -> bool:
