@@ -291,6 +291,27 @@ def test_a_warehouse_stops_for_a_feature_that_a_model_reads_under_an_earlier_nam
     assert wanted in view.error("stopped")
 
 
+@pytest.mark.parametrize("route", ["derived", "expression"])
+def test_a_stop_follows_a_feature_through_other_definitions_to_the_model(shop, route):
+    name, features = f"behind_{route}", SPEND | {"unread": "float64"}
+    source = shop.overwrite(name, accounts(range(200), unread=1.0))
+    view = shop.mirror(name, source, features, is_read=False, **BY_SOURCE)
+    if route == "derived":
+        doubled = {"name": "doubled", "entity": "thing", "sql": f"SELECT id, spend * 2 AS twice FROM {name}"}
+        reader = {"views": [doubled], "services": [{"name": route, "features": ["doubled.twice"]}]}
+    else:
+        hidden = {"view": name, "features": ["spend"], "hidden": True}
+        twice = {"name": "twice", "expression": f"{name}__spend * 2"}
+        reader = {"services": [{"name": route, "features": [hidden], "on_demand": [twice]}]}
+    shop.store.apply(json.dumps({"project": "shop", **reader}), quiet=True)
+    shop.promote(route, route)
+
+    shop.overwrite(name, accounts(range(200), factor=100, unread=1000.0))
+    error = view.error("stopped")
+    assert f"`spend` would move by a distance of 1.00, which would hit {route}@production" in error
+    assert "unread" not in error
+
+
 def test_rows_that_a_rule_holds_do_not_count(shop):
     rule = {"name": "plausible", "check": "spend < 100", "else": "hold"}
     view = shop.mirror("ruled", shop.export("ruled", accounts(range(200))), rules=[rule], **BY_SOURCE)

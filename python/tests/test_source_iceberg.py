@@ -20,6 +20,7 @@ from lineate._reader.tables import Opening, ReadError, Selection
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.typedef import Record
 from test_fresh_mirrors import checked
+from test_sources import three_nodes
 from warehouse_systems import local_catalog, reader_variables
 
 pytestmark = [
@@ -132,6 +133,31 @@ def test_the_rows_of_an_unchanged_table_are_renewed_and_a_new_snapshot_is_follow
         assert set(view.history("n", "__deleted")) == {(10, False), (20, False)}
         lake.table.overwrite(ROWS.slice(1))
         assert (1, True) in view.history("id", "__deleted")
+
+
+@pytest.mark.long
+def test_the_next_leader_keeps_a_stop_for_drift_and_reads_the_accepted_table(lake, tmp_path):
+    def overwrite(keys):
+        lake.table.overwrite(pa.table({"id": keys, "at": [TIME] * len(keys), "n": [10 * key for key in keys]}))
+
+    overwrite(range(200))
+    connection = {"name": "lake", "projects": ["shop"], **lake.connection}
+    with three_nodes(tmp_path, [connection], **reader_variables()) as servers:
+        token = servers[0].client.json("access", "grant", "admin", "--role", "operate")["token"]
+        with lineate.connect(servers[2].address, token=token, project="shop") as store:
+            source = {"connection": "lake", "table": "crm.things", "max_drift": 0.3}
+            view = Followed(store, "guarded", source, {"n": "int64"}, **{"from": {"at": "__timestamp"}})
+            assert view.values("n", [1, 199]) == [10, 1990]
+            labels = {"id": [1, 199], "event_timestamp": [store.get("guarded", {"id": 1}).as_of] * 2}
+            overwrite(range(50))
+            assert "it would delete 150 of 200 keys" in view.error("stopped")
+
+            servers[0].kill()
+            assert store.get("guarded", {"id": [1, 199]}).to_dict()["guarded__n"] == [10, 1990]
+            assert "it would delete 150 of 200 keys" in view.error("stopped")
+            view.accept_gap()
+            assert view.values("n", [1, 199]) == [10, None]
+            assert store.training_set(pa.table(labels), "guarded").to_arrow()["guarded__n"].to_pylist() == [10, 1990]
 
 
 def test_equality_deletes_are_refused_with_advice(lake):

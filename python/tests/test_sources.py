@@ -494,7 +494,7 @@ def test_objects_are_read_with_the_secret_of_the_connection(s3, tmp_path, monkey
 
 
 @contextlib.contextmanager
-def three_nodes(directory, connections):
+def three_nodes(directory, connections, **variables):
     """The servers of a cluster, of which the first one leads. `cluster up` takes no settings."""
     port = free_port(1, 2)
     nodes = ", ".join(f'{node}: "127.0.0.1:{port + node - 1}"' for node in (1, 2, 3))
@@ -505,7 +505,7 @@ def three_nodes(directory, connections):
         for node in (1, 2, 3):
             cluster = f"{{node: {node}, nodes: {{{nodes}}}, election_timeout: 4s}}"
             file = put(directory, f"{node}/server.yaml", f"cluster: {cluster}\nconnections: {json.dumps(connections)}")
-            servers.append(started.enter_context(serving(file.parent, LINEATE_CONFIG=file.name)))
+            servers.append(started.enter_context(serving(file.parent, LINEATE_CONFIG=file.name, **variables)))
         servers[0].client.json("cluster", "found")
         servers[0].client.json("cluster", "lead", "1")
         yield servers
