@@ -218,6 +218,20 @@ def test_changed_conditions_are_also_excused_beside_an_appended_version(shop):
     assert view.values("spend", [149, 150]) == [None, 11.5]
 
 
+def test_changed_conditions_count_from_their_reading_and_not_from_a_waiting_version(shop):
+    def table(factor):
+        return accounts(range(100), factor, plan="pro") + accounts(range(100, 200), plan="free")
+
+    view = shop.mirror("dated", shop.overwrite("dated", table(1)), is_read=False, **BY_SOURCE)
+    with view.paused():
+        shop.overwrite("dated", table(2))
+        labels = [{"id": 100, "event_timestamp": shop.store.get("dated", {"id": 100}).as_of}]
+        view.source["where"] = {"plan": "pro"}
+        view.define(SPEND)
+    assert view.values("spend", [0, 100]) == [3.0, None]
+    assert shop.store.training_set(labels, "dated").to_arrow()["dated__spend"].to_pylist() == [1.5]
+
+
 def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):
     view = shop.mirror("versioned", shop.overwrite("versioned", accounts(range(200))), **BY_SOURCE)
     with view.paused():

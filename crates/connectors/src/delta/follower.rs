@@ -74,7 +74,12 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         round.search_again(&mut position, sink)?;
         let is_new_mirror = is_mirror(request) && position.compared.is_none();
         if position.version.is_none() || position.reread || is_new_mirror {
-            let time_ms = latest.get_timestamp(&table.engine).map_err(outage)?;
+            // New conditions count from now. The time of the version would take keys away from earlier labels.
+            let time_ms = if has_new_conditions && position.version.is_some() && !is_new_mirror {
+                began.0 / 1_000
+            } else {
+                latest.get_timestamp(&table.engine).map_err(outage)?
+            };
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
         if (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)

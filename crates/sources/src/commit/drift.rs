@@ -67,7 +67,7 @@ impl SourceWriter<'_> {
         let remembered = self.remembered_drift();
         let has_new_conditions = remembered.as_ref().is_some_and(|state| state.has_new_conditions);
         step.drift = (remembered.as_ref()).map(|_| DriftState {
-            has_new_conditions: has_new_conditions && table_keys.is_none(),
+            has_new_conditions: has_new_conditions && table_keys.is_none() && source.max_drift.is_some(),
             ..DriftState::default()
         });
         let Some(limit) = source.max_drift.filter(|_| self.stored_position().is_some()) else {
