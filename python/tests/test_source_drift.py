@@ -1,5 +1,6 @@
 """`max_drift`: what stops a mirror, what never does, and what the stop says. The model of the store has sequences."""
 
+import contextlib
 import json
 import random
 import sqlite3
@@ -218,6 +219,23 @@ def test_changed_conditions_are_also_excused_beside_an_appended_version(shop):
     assert view.values("spend", [149, 150]) == [None, 11.5]
 
 
+def test_conditions_that_changed_without_max_drift_excuse_nothing_later(shop):
+    view = shop.mirror("unguarded", shop.overwrite("unguarded", accounts(range(200), plan="pro")), **BY_SOURCE)
+    with view.paused():
+        view.source["where"] = {"plan": "pro"}
+        view.define(SPEND)
+        del view.source["max_drift"]
+        view.define(SPEND)
+    shop.overwrite("unguarded", accounts(range(200), factor=2, plan="pro"))
+    assert view.values("spend", [0]) == [3.0]
+
+    with view.paused():
+        view.source["max_drift"] = 0.3
+        view.define(SPEND)
+        shop.overwrite("unguarded", accounts(range(200), factor=2, plan="free"))
+    assert "it would delete 200 of 200 keys" in view.error("stopped")
+
+
 def test_changed_conditions_count_from_their_reading_and_not_from_a_waiting_version(shop):
     def table(factor):
         return accounts(range(100), factor, plan="pro") + accounts(range(100, 200), plan="free")
@@ -290,7 +308,7 @@ def test_an_acceptance_ends_also_if_the_broken_file_was_removed(shop):
 
 
 def test_a_warehouse_stops_for_a_feature_that_a_model_reads_under_an_earlier_name(shop):
-    with sqlite3.connect(shop.database, isolation_level=None) as database:
+    with contextlib.closing(sqlite3.connect(shop.database, isolation_level=None)) as database:
         database.execute("CREATE TABLE balances (id INTEGER, spend REAL)")
         database.executemany("INSERT INTO balances VALUES (:id, :spend)", accounts(range(200)))
         source = {"connection": "dwh", "table": "main.balances"}
