@@ -259,6 +259,9 @@ def test_apply_warns_if_a_feature_rounds_the_float_of_another(store):
     ("value", "expression", "is_warned"),
     [
         ("price * NUMBER", "round(paid__half_1d, 2)", True),
+        ('"price" * NUMBER', 'round("paid__half_1d", 2)', True),
+        ("price * NUMBER -- the seller's share", "/* it's shown */ round(paid__half_1d, 2)", True),
+        ("price * NUMBER", "length('round(paid__half_1d, 2)') + paid__half_1d", False),
         ("round(price * NUMBER, 2)", "paid__half_1d = 0.06", True),
         ("price * NUMBER", "paid__half_1d * 2", False),
         ("price * rate * NUMBER", "round(paid__half_1d, 2)", False),

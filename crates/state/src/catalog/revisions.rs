@@ -496,14 +496,28 @@ fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpressio
     aggregate.expressions().filter(|expression| Name::new(expression.text.as_str()).is_err())
 }
 
-/// An expression in which some names are replaced by what they stand for.
+/// An expression in which some names, bare or quoted, are replaced by what they stand for. Texts and comments stay as they are.
 fn written_out(expression: &str, replacements: &BTreeMap<&str, String>) -> String {
+    let mut whole = String::new();
+    let mut rest = expression;
+    while !rest.is_empty() {
+        let (piece, after) = rest.split_at(length_of_first_piece(rest));
+        whole.push_str(replacements.get(piece.trim_matches(['"', '`'])).map_or(piece, String::as_str));
+        rest = after;
+    }
+    whole
+}
+
+/// The bytes of the word, quoted name, text, comment or other character with which an expression begins.
+fn length_of_first_piece(expression: &str) -> usize {
+    const ENCLOSURES: [(&str, &str); 5] = [("'", "'"), ("\"", "\""), ("`", "`"), ("--", "\n"), ("/*", "*/")];
+    for (opening, closing) in ENCLOSURES {
+        if let Some(inside) = expression.strip_prefix(opening) {
+            return inside.find(closing).map_or(expression.len(), |end| opening.len() + end + closing.len());
+        }
+    }
     let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
-    let pieces = expression.split_inclusive(is_separator).flat_map(|piece| {
-        let (word, rest) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
-        [replacements.get(word).map_or(word, String::as_str), rest]
-    });
-    pieces.collect()
+    expression.find(is_separator).unwrap_or(expression.len()).max(expression.ceil_char_boundary(1))
 }
 
 /// Names features, each with the rare cases in which it is wrong, if there are no others.
