@@ -51,7 +51,7 @@ def check_values(definition: object, name: str, kinds: type | UnionType, expecte
 
 
 def needing_windows[Class: type](function: Class) -> Class:
-    """Makes the class of an aggregate say how to write a missing `over`, which stays required in its signature."""
+    """Makes the class of an aggregate say how to write a time zone, or a missing `over`, which stays required."""
     initialise = vars(function)["__init__"]
 
     @functools.wraps(initialise)
@@ -59,6 +59,9 @@ def needing_windows[Class: type](function: Class) -> Class:
         if "over" not in options:
             advice = 'add `over="30d"` for the last 30 days, or `over="all"` for all earlier events'
             raise WrongTypeError(f"`{type(self).__name__}` needs a window; {advice}")
+        if "time_zone" in options:
+            advice = 'steps follow the zone of the events, so add `files=FileOptions(time_zone="...")` to their `View`'
+            raise WrongTypeError(f"`{type(self).__name__}` has no `time_zone`; {advice}")
         initialise(self, *arguments, **options)
 
     function.__init__ = checked  # type: ignore[misc]

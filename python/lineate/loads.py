@@ -40,6 +40,13 @@ class Load(int):
         """How many rows were added."""
         return int(self)
 
+    def _repr_pretty_(self, printer: Any, is_cycle: bool) -> None:
+        """What a notebook shows. The bare number 0 would look like a load that has failed."""
+        if self.already_loaded:
+            printer.text(f"no rows were added: {self.view} has {self.node} already")
+        else:
+            printer.text(f"{self.node} added {self.rows:,} {'row' if self.rows == 1 else 'rows'} to {self.view}")
+
 
 def _load_of(report: Any, reference: str) -> Load:
     """`reference` is the view as the request has named it."""

@@ -123,6 +123,7 @@ def test_a_passed_monitor_shows_its_metric():
         (lambda _: lineate.Sum("amount"), '`Sum` needs a window; add `over="30d"`'),
         (lambda _: lineate.Avg("amount", "7d"), '`Avg` needs a window; add `over="30d"`'),
         (lambda _: lineate.TopK("kind", k=3), '`TopK` needs a window; add `over="30d"`'),
+        (lambda _: lineate.Sum("amount", over="7d", time_zone="Europe/Berlin"), "add `files=FileOptions(time_zone="),
         (lambda store: store.get("s", 1), '{"user_id": 7}'),
         (lambda store: store.get("s", ["a", "b"]), '{"user_id": [7, 8]}'),
     ],

@@ -3,7 +3,7 @@
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 
 import lineate
 import pandas as pd
@@ -43,6 +43,11 @@ def test_the_same_cell_twice_loads_once_and_asks_nothing(shared):
     view = defined(shared, "twice")
     first, second = (shared.ingest(view, rows(a=1, b=2), replace="all") for _ in range(2))
     assert (first, second, second.already_loaded, second.node) == (2, 0, True, first.node)
+
+    shown = []
+    for load in (first, second):
+        load._repr_pretty_(SimpleNamespace(text=shown.append), False)
+    assert shown == [f"{first.node} added 2 rows to twice@v1", f"no rows were added: twice@v1 has {first.node} already"]
 
 
 def test_other_rows_need_a_confirmation_and_then_are_the_only_ones(shared, monkeypatch, capsys):

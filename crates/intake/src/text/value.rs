@@ -289,7 +289,10 @@ pub(crate) fn decimal(text: &str, precision: u8, scale: u8) -> Parsed<i128> {
     let trailing_zeros = significant.iter().rev().take_while(|digit| **digit == 0).count();
     let cut = usize::try_from(shift.min(0).unsigned_abs()).unwrap_or(usize::MAX);
     if cut > trailing_zeros {
-        return Err(format!("{} has more than {scale} digits after the point", excerpt(text)));
+        return Err(format!(
+            "{} has more than {scale} digits after the point; round the column, or declare a decimal with more",
+            excerpt(text)
+        ));
     }
     let kept = significant.len() - cut;
     let zeros = usize::try_from(shift.max(0)).unwrap_or(usize::MAX);

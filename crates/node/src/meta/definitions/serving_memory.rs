@@ -45,8 +45,9 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
         if window > kept {
             let folded = events.saturating_sub(events_within(kept));
             least_bytes -= folded * per_event.saturating_sub(per_folded_event) as u64;
+            let unit = if per_folded_event == 1 { "byte" } else { "bytes" };
             lines.push(format!(
-                "{large} needs only about {per_folded_event} bytes for each that is older than {kept}: {:.1} MiB in all, if \
+                "{large} needs only about {per_folded_event} {unit} for each that is older than {kept}: {:.1} MiB in all, if \
                  every key is so large, and some hundred events for each key and window",
                 least_bytes as f64 / MIB
             ));
