@@ -3,6 +3,7 @@
 import contextlib
 import json
 import random
+import shutil
 import sqlite3
 from datetime import UTC, datetime, timedelta
 
@@ -236,18 +237,23 @@ def test_conditions_that_changed_without_max_drift_excuse_nothing_later(shop):
     assert "it would delete 200 of 200 keys" in view.error("stopped")
 
 
-def test_changed_conditions_count_from_their_reading_and_not_from_a_waiting_version(shop):
+@pytest.mark.parametrize("name", ["dated_with_a_limit", "dated_without", "dated_and_replaced"])
+def test_changed_conditions_count_from_their_reading_and_not_from_a_waiting_version(shop, name):
     def table(factor):
         return accounts(range(100), factor, plan="pro") + accounts(range(100, 200), plan="free")
 
-    view = shop.mirror("dated", shop.overwrite("dated", table(1)), is_read=False, **BY_SOURCE)
+    limit = {"max_drift": 0.3} if name == "dated_with_a_limit" else {}
+    view = Followed(shop.store, name, shop.overwrite(name, table(1)) | limit, SPEND, **BY_SOURCE)
+    view.wait()
     with view.paused():
-        shop.overwrite("dated", table(2))
-        labels = [{"id": 100, "event_timestamp": shop.store.get("dated", {"id": 100}).as_of}]
+        if name == "dated_and_replaced":
+            shutil.rmtree(shop.lake / name)
+        shop.overwrite(name, table(2))
+        labels = [{"id": 100, "event_timestamp": shop.store.get(name, {"id": 100}).as_of}]
         view.source["where"] = {"plan": "pro"}
         view.define(SPEND)
     assert view.values("spend", [0, 100]) == [3.0, None]
-    assert shop.store.training_set(labels, "dated").to_arrow()["dated__spend"].to_pylist() == [1.5]
+    assert shop.store.training_set(labels, name).to_arrow()[f"{name}__spend"].to_pylist() == [1.5]
 
 
 def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):

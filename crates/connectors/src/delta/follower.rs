@@ -50,6 +50,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
     loop {
         let began = sink.now();
         let latest = table.latest()?;
+        let has_new_conditions = position.has_other_conditions(request);
         if let Some(what) = replacement(&position, &table, &latest)? {
             if !is_mirror(request) {
                 return Err(Failure::Stop(format!(
@@ -63,7 +64,6 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         // `max_drift` measures all new versions as one. Singly, each could stay within it, and a broken one would block its repair.
         let has_max_drift = request.source.max_drift.is_some();
         // Only a whole reading is excused for what new conditions do, so it also takes in a single new version.
-        let has_new_conditions = is_mirror(request) && position.conditions != conditions_checksum(request);
         let new_versions = position.version.map_or(0, |last| latest.version().saturating_sub(last));
         position.reread |= has_max_drift && (new_versions > 1 || (new_versions == 1 && has_new_conditions));
         let skips_versions = has_max_drift && position.reread;
@@ -75,7 +75,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let is_new_mirror = is_mirror(request) && position.compared.is_none();
         if position.version.is_none() || position.reread || is_new_mirror {
             // New conditions count from now. The time of the version would take keys away from earlier labels.
-            let time_ms = if has_new_conditions && position.version.is_some() && !is_new_mirror {
+            let time_ms = if has_new_conditions {
                 began.0 / 1_000
             } else {
                 latest.get_timestamp(&table.engine).map_err(outage)?
@@ -83,7 +83,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
         if (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)
-            || (is_mirror(request) && position.conditions != conditions_checksum(request))
+            || position.has_other_conditions(request)
             || (is_mirror(request) && sink.last_release()?.map(|time| time.0) > position.compared)
             || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
         {
@@ -326,7 +326,7 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Commits each version. If a comparison with the latest one can make up for lost files, it ends early, and sets `reread`.
+    /// Commits each version. If the latest one must be compared instead, as after lost files, it ends early, and sets `reread`.
     fn read_versions(
         &self,
         first: u64,
@@ -353,7 +353,12 @@ impl<'a> Round<'a> {
                 self.note_moved_events(&pending, version, position, sink)?;
             }
             if pending.is_compared(&changes) {
-                let Some(snapshot) = self.readable_at(version, sink)? else {
+                // A comparison applies new conditions to all keys, so it must not have the time of this version.
+                let snapshot = match position.has_other_conditions(self.request) {
+                    true => None,
+                    false => self.readable_at(version, sink)?,
+                };
+                let Some(snapshot) = snapshot else {
                     position.reread = true;
                     return Ok(());
                 };

@@ -4,7 +4,7 @@ use lineate_sources::reader::{Position, Request};
 use lineate_types::TimestampUs;
 use serde::{Deserialize, Serialize};
 
-use super::log;
+use super::{gaps::is_mirror, log};
 use crate::tables;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,11 @@ impl TablePosition {
             time_ms.saturating_mul(1_000).max(self.time.map_or(i64::MIN, |last| last.saturating_add(1)));
         (self.version, self.time) = (Some(version), Some(time));
         TimestampUs(time)
+    }
+
+    /// Whether a mirror's `where` or `deleted` have changed since its last comparison.
+    pub(super) fn has_other_conditions(&self, request: &Request) -> bool {
+        is_mirror(request) && self.compared.is_some() && self.conditions != conditions_checksum(request)
     }
 
     /// The start of a table that has replaced this one.
