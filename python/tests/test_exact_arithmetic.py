@@ -255,26 +255,86 @@ def test_apply_warns_if_a_feature_rounds_the_float_of_another(store):
     assert "shown: " in warning and "CAST(0.5 AS DECIMAL(2, 1))" in warning
 
 
+HALF = "CAST(0.5 AS DECIMAL(2, 1))"
+SALES = lineate.View("sales", ITEM, {"price": "decimal(12,2)", "rate": "float64"}, identity="row")
+
+
+def advises_a_cast(store, definition_with):
+    """Whether the plan names the cast for 0.5, once. With that cast, it must not warn."""
+    warned, cured = (
+        [one for one in store.plan(definition_with(number)).warnings if WARNING in one] for number in ("0.5", HALF)
+    )
+    assert cured == [] and [HALF in one for one in warned] in ([], [True])
+    return bool(warned)
+
+
 @pytest.mark.parametrize(
-    ("value", "expression", "is_warned"),
+    ("function", "value", "options", "is_warned"),
     [
-        ("price * NUMBER", "round(paid__half_1d, 2)", True),
-        ('"price" * NUMBER', 'round("paid__half_1d", 2)', True),
-        ("price * NUMBER -- the seller's share", "/* it's shown */ round(paid__half_1d, 2)", True),
-        ("price * NUMBER", "length('round(paid__half_1d, 2)') + paid__half_1d", False),
-        ("round(price * NUMBER, 2)", "paid__half_1d = 0.06", True),
-        ("price * NUMBER", "paid__half_1d * 2", False),
-        ("price * rate * NUMBER", "round(paid__half_1d, 2)", False),
+        (lineate.Sum, "price * NUMBER", {}, True),
+        (lineate.Sum, "round(price * NUMBER, 2)", {}, True),
+        (lineate.Sum, "price * NUMBER -- the seller's share", {"by": "price"}, True),
+        (lineate.Max, "PRICE * NUMBER", {}, True),
+        (lineate.LastK, '"price" - NUMBER', {"k": 2}, True),
+        (lineate.Max, "round(price * NUMBER, 2)", {}, False),
+        (lineate.Avg, "price * NUMBER", {}, False),
+        (lineate.Sum, "price * NUMBER", {"half_life": "1h"}, False),
+        (lineate.Sum, "price * rate * NUMBER", {}, False),
+        (lineate.Sum, "CAST(price AS DOUBLE) * NUMBER", {}, False),
     ],
 )
-def test_apply_warns_if_a_feature_rounds_the_float_of_a_window(store, value, expression, is_warned):
-    cast = "CAST(0.5 AS DECIMAL(2, 1))"
-    sales = lineate.View("sales", ITEM, {"price": "decimal(12,2)", "rate": "float64"}, identity="row")
-    for number, expected in (("0.5", is_warned), (cast, False)):
-        half = lineate.Sum(value.replace("NUMBER", number), over="1d")
-        paid = lineate.Aggregates("paid", ITEM, events=sales, features={"half": half})
-        plan = store.plan(lineate.Service("invoices", [paid], on_demand={"shown": expression}))
-        assert [cast in one for one in plan.warnings if WARNING in one] == [True] * expected
+def test_apply_warns_if_a_window_keeps_a_float_of_decimals(store, function, value, options, is_warned):
+    def windows(number):
+        half = function(value.replace("NUMBER", number), over=["1d", "7d"], **options)
+        return lineate.Aggregates("paid", ITEM, events=SALES, features={"half": half})
+
+    assert advises_a_cast(store, windows) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("value", "is_warned"),
+    [
+        ("max(price) * NUMBER", True),
+        ("sum(round(price * NUMBER, 2))", True),
+        ("round(max(price) * NUMBER, 2)", False),
+        ("max(CAST(price AS DOUBLE)) * NUMBER", False),
+        ("count(*) * NUMBER", False),
+    ],
+)
+def test_apply_warns_if_a_derived_view_stores_a_float_of_decimals(store, value, is_warned):
+    def derived(number):
+        query = f"SELECT id, {value.replace('NUMBER', number)} AS half FROM sales__events GROUP BY id"
+        return lineate.View("halves", ITEM, sql=query)
+
+    store.apply(SALES, quiet=True)
+    assert advises_a_cast(store, derived) == is_warned
+
+
+def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):
+    totals = {"spent": lineate.Sum("price", over="all"), "times": lineate.Count(over="all")}
+    paid = lineate.Aggregates("totals", ITEM, events=SALES, features=totals)
+    mean = {"mean": "round(totals__spent_all / totals__times_all, 2)"}
+    store.apply(lineate.Service("means", [paid], on_demand=mean), quiet=True)
+    sold = {"id": [1, 1], "event_timestamp": ROWS["event_timestamp"][:2], "rate": [1.0, 1.0]}
+    store.ingest(SALES, pa.table(sold | {"price": [Decimal("9.99"), Decimal("10.00")]}))
+    assert store.get("means", {"id": [1]}).to_dict()["mean"] == [Decimal("10.00")]
+
+
+@pytest.mark.parametrize(
+    ("expression", "is_warned"),
+    [
+        ('round("half", 2)', True),
+        ("round(HALF, 2)", True),
+        ("/* it's shown */ round(half, 2)", True),
+        ("length('round(half, 2)') + half", False),
+    ],
+)
+def test_a_float_is_followed_through_a_feature_however_its_name_is_written(store, expression, is_warned):
+    def service(number):
+        on_demand = {"half": f"sales__price * {number}", "shown": expression}
+        return lineate.Service("invoices", [SALES], on_demand=on_demand)
+
+    assert advises_a_cast(store, service) == is_warned
 
 
 def test_a_quotient_with_a_length_keeps_its_fraction_or_warns(store):

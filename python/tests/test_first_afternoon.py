@@ -24,6 +24,15 @@ def counts(name, view):
     return lineate.Aggregates(name, USER, view, features)
 
 
+def test_a_float_with_too_many_places_for_its_decimal_loads_once_it_is_rounded(shared):
+    prices = lineate.View("prices", USER, {"price": "decimal(12,2)"}, event_time="at", created_time="at + 0s")
+    shared.apply(prices, quiet=True)
+    frame = pd.DataFrame({"id": [1], "at": DAY, "price": 0.1 + 0.2})
+    with pytest.raises(lineate.WrongTypeError, match="round the column"):
+        shared.ingest(prices, frame)
+    assert shared.ingest(prices, frame.round({"price": 2})) == 1
+
+
 def test_a_preview_has_the_warnings_of_its_plan(shared):
     posts = events("posts", created_time="at + 0s")
     shared.apply(posts, quiet=True)

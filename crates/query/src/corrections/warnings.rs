@@ -154,14 +154,18 @@ pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
     Ok(found)
 }
 
-/// The warning if a plan compares or rounds arithmetic that is no longer exact. It takes the plan before its analysis.
-pub(crate) fn of_lost_digits(written: &LogicalPlan, rules: Rules) -> EngineResult<Option<String>> {
+/// The warning if a plan compares, rounds or stores arithmetic that is no longer exact. It takes the plan before its analysis.
+pub(crate) fn of_lost_digits(
+    written: &LogicalPlan,
+    rules: Rules,
+    is_stored: bool,
+) -> EngineResult<Option<String>> {
     let is_double =
         |part: &Expr| matches!(part, Expr::Literal(ScalarValue::Float64(_), _)) || is_long_number(part);
     if !rules.compute_exactly() || !has_part(written, is_double)? {
         return Ok(None);
     }
-    Ok(with_types(written, rules).as_ref().and_then(lost::in_plan))
+    Ok(with_types(written, rules).and_then(|typed| lost::in_plan(&typed, is_stored)))
 }
 
 /// The warning if a plan divides with a length as integers, as it does if the length is a column of a subquery. Up to the sixth revision,

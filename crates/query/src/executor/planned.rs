@@ -165,7 +165,7 @@ impl Planned {
         Ok((self.state, plan))
     }
 
-    /// What its author should know about its operators.
+    /// What the author of a derived view should know about its operators.
     pub(super) fn warnings(&self) -> Result<BTreeSet<String>> {
         let analyzed = self.state.analyzer().execute_and_check(
             self.plan.clone(),
@@ -174,14 +174,14 @@ impl Planned {
         )?;
         let mut found = warnings::of_plan(&analyzed)?;
         found.extend(warnings::of_ordered_fields(&self.plan)?);
-        found.extend(warnings::of_lost_digits(&self.plan, Rules::of(self.session.revision))?);
+        found.extend(warnings::of_lost_digits(&self.plan, Rules::of(self.session.revision), true)?);
         Ok(found)
     }
 
     /// What the author of an ad hoc query should know. These are only the warnings of results that are probably wrong.
     pub(super) fn ad_hoc_warnings(&self) -> Result<Vec<String>> {
         let rules = Rules::of(self.session.revision);
-        let lost_digits = warnings::of_lost_digits(&self.plan, rules)?;
+        let lost_digits = warnings::of_lost_digits(&self.plan, rules, false)?;
         Ok(lost_digits.into_iter().chain(warnings::of_divided_lengths(&self.plan, rules)?).collect())
     }
 

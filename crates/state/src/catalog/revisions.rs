@@ -273,6 +273,9 @@ impl Reviewer<'_> {
         let expressions = self.event_expressions(view);
         let mut doubts: Vec<String> =
             expressions.iter().flat_map(|(text, columns)| self.engine.warnings(text, columns)).collect();
+        if !doubts.iter().any(|doubt| is_about_lost_digits(doubt)) {
+            doubts.extend(self.lost_digits_of_windows(view));
+        }
         let aggregates = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
         let counts = aggregates.filter(|aggregate| aggregate.function.as_str() == "count");
         let counted = counts.filter_map(|count| count.value.as_ref());
@@ -309,16 +312,14 @@ impl Reviewer<'_> {
     /// What a service probably does not mean as it is written.
     pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
         let Some(on_demand) = &service.on_demand else { return Vec::new() };
-        let mut columns = on_demand::columns(self.catalog, service);
-        let of_windows = self.floats_of_windows(service, &mut columns);
-        let mut floats: BTreeMap<&str, String> =
-            of_windows.iter().map(|(column, text)| (column.as_str(), text.clone())).collect();
+        let columns = on_demand::columns(self.catalog, service);
+        let mut floats: BTreeMap<&str, String> = BTreeMap::new();
         let mut doubts = Vec::new();
         for feature in &on_demand.features {
             let mut warnings = self.engine.warnings(&feature.expression, &columns);
 
-            // Exact arithmetic follows a float through a window or another feature no more than through a list, in which the engine can see it.
-            let is_inexact = |warning: &String| warning.starts_with(INEXACT_ARITHMETIC);
+            // Exact arithmetic follows a float through another feature no more than through a list, in which the engine can see it.
+            let is_inexact = |warning: &String| is_about_lost_digits(warning);
             let whole = written_out(&feature.expression, &floats);
             if whole != feature.expression && !warnings.iter().any(is_inexact) {
                 warnings.extend(self.engine.warnings(&whole, &columns).into_iter().filter(is_inexact));
@@ -332,49 +333,24 @@ impl Reviewer<'_> {
         doubts
     }
 
-    /// For each window of a service that computes a float from decimals, its column and an expression that loses digits in the same way.
-    /// Adds the columns of the events to `columns`, under names that no feature can have.
-    ///
-    /// For `sum: price * 0.5`, the expression is like `(make_array(__price_3 * 0.5)[1] + 0)`.
-    fn floats_of_windows(
-        self,
-        service: &ServiceDefinition,
-        columns: &mut Vec<(String, DataType)>,
-    ) -> Vec<(String, String)> {
-        let mut floats = Vec::new();
-        for feature in &service.features {
-            // The expressions of a shared view are private.
-            let view = self.catalog.view_by_id(feature.view).filter(|view| view.project == service.project);
-            let Some((view, aggregate)) =
-                view.zip(view.and_then(|view| view.aggregate(feature.feature.as_str())))
-            else {
-                continue;
-            };
+    /// The warning about the first aggregate that keeps a float, although it would keep a decimal if its written numbers were cast.
+    fn lost_digits_of_windows(self, view: &ViewDefinition) -> Option<String> {
+        let expressions = self.event_expressions(view);
+        view.features.iter().zip(&view.aggregates()?.features).find_map(|(feature, aggregate)| {
             let addition = match aggregate.function.as_str() {
-                "sum" | "avg" => " + 0",
-                "min" | "max" => "",
-                _ => continue,
+                "sum" if aggregate.function.half_life().is_none() => " + 0",
+                "min" | "max" | "mode" | "last_k" | "top_k" => "",
+                _ => return None,
             };
-            let Some(value) = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)
-            else {
-                continue;
-            };
-            let inputs = self.event_expressions(view).remove(value.text.as_str()).unwrap_or_default();
-            let has_decimal = inputs.iter().any(|(_, input)| matches!(input, DataType::Decimal { .. }));
-            if !has_decimal || feature.data_type(view) != Some(DataType::Float64) {
-                continue;
-            }
+            let value = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)?;
+            let columns = expressions.get(value.text.as_str())?;
 
-            let mut new_names = BTreeMap::new();
-            for (name, data_type) in &inputs {
-                let new_name = format!("__{name}_{}", columns.len());
-                columns.push((new_name.clone(), data_type.clone()));
-                new_names.insert(name.as_str(), new_name);
-            }
-            let text = written_out(&value.text, &new_names);
-            floats.push((feature.column(), format!("(make_array({text}\n)[1]{addition})")));
-        }
-        floats
+            // Exact arithmetic follows a value into a window no more than into a list, in which the engine can see it.
+            let rounded = format!("round(make_array({}\n)[1]{addition})", value.text);
+            let warnings = self.engine.warnings(&rounded, columns);
+            let warning = warnings.iter().find(|warning| is_about_lost_digits(warning))?;
+            Some(format!("{}: {warning}", feature.name))
+        })
     }
 
     /// The zone that the steps of a new version of some aggregates would follow.
@@ -496,13 +472,18 @@ fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpressio
     aggregate.expressions().filter(|expression| Name::new(expression.text.as_str()).is_err())
 }
 
+fn is_about_lost_digits(warning: &str) -> bool {
+    warning.starts_with(INEXACT_ARITHMETIC)
+}
+
 /// An expression in which some names, bare or quoted, are replaced by what they stand for. Texts and comments stay as they are.
 fn written_out(expression: &str, replacements: &BTreeMap<&str, String>) -> String {
     let mut whole = String::new();
     let mut rest = expression;
     while !rest.is_empty() {
         let (piece, after) = rest.split_at(length_of_first_piece(rest));
-        whole.push_str(replacements.get(piece.trim_matches(['"', '`'])).map_or(piece, String::as_str));
+        let name = piece.trim_matches(['"', '`']).to_lowercase();
+        whole.push_str(replacements.get(name.as_str()).map_or(piece, String::as_str));
         rest = after;
     }
     whole

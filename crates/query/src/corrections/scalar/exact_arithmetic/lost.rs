@@ -1,4 +1,4 @@
-//! Warns where arithmetic on a decimal is compared or rounded after it has become a double, as in `round(sum(price * 0.5), 2)`.
+//! Warns where arithmetic on a decimal is compared, rounded or stored after it has become a double, as in `round(sum(price * 0.5), 2)`.
 //!
 //! It takes what [`super::correct`] has left. A value that was followed is no double there.
 
@@ -73,10 +73,13 @@ struct Search {
     found: Option<String>,
 }
 
-/// The warning for a plan whose types are chosen.
-pub(in crate::corrections) fn in_plan(plan: &LogicalPlan) -> Option<String> {
+/// The warning for a plan whose types are chosen. If its result is stored, nothing can tell later what a float was made of.
+pub(in crate::corrections) fn in_plan(plan: &LogicalPlan, is_stored: bool) -> Option<String> {
     let mut search = Search::default();
-    search.columns(plan, &Columns::new());
+    let results = search.columns(plan, &Columns::new());
+    if is_stored {
+        results.into_iter().for_each(|result| search.decides(&[result]));
+    }
     search.warning()
 }
 
@@ -93,12 +96,13 @@ impl Search {
         let digits = Digits::of_text(&number);
         let (precision, scale) = (digits.count(), digits.places);
         Some(format!(
-            "{INEXACT_ARITHMETIC} {number} has become a float before it is compared or rounded, so the result can be wrong; \
-             write `CAST({number} AS DECIMAL({precision}, {scale}))`, and likewise for its other numbers with a point"
+            "{INEXACT_ARITHMETIC} {number} has become a float before it is compared, rounded or stored, so the result can be \
+             wrong; write `CAST({number} AS DECIMAL({precision}, {scale}))`, and likewise for its other numbers with a point, or cast the \
+             decimal to `DOUBLE` if you want a float"
         ))
     }
 
-    /// Notes that some values are compared with each other, or that one is rounded.
+    /// Notes that some values are compared with each other, or that one is rounded or stored.
     fn decides(&mut self, operands: &[Option<Origin>]) {
         let origin = Origin::of_all(operands.iter().cloned()).filter(|origin| origin.has_decimal);
         self.found = self.found.take().or_else(|| origin?.computed_with);
