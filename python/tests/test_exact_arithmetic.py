@@ -220,7 +220,6 @@ def test_definitions_have_the_rule_of_queries(store):
         ("SELECT id, CAST(max(discount * NUMBER) OVER () AS DECIMAL(9, 2)) AS v FROM items", True),
         ("SELECT id, [discount * NUMBER][1] = wide AS v FROM items", True),
         ("SELECT id, round(sum(discount) * NUMBER, 2) AS v FROM items GROUP BY id", False),
-        ("SELECT id, sum(discount * NUMBER) AS v FROM items GROUP BY id", False),
         ("SELECT id, round(sum(ratio * discount * NUMBER), 2) AS v FROM items GROUP BY id", False),
         ("SELECT id, round(sum(CAST(discount AS DOUBLE) * NUMBER), 2) AS v FROM items GROUP BY id", False),
         ("SELECT id, part > 0.1 AS v FROM (SELECT id, round(discount * NUMBER, 2) AS part FROM items)", False),
@@ -295,6 +294,7 @@ def test_apply_warns_if_a_window_keeps_a_float_of_decimals(store, function, valu
     ("value", "is_warned"),
     [
         ("max(price) * NUMBER", True),
+        ("sum(price * NUMBER)", True),
         ("sum(round(price * NUMBER, 2))", True),
         ("round(max(price) * NUMBER, 2)", False),
         ("max(CAST(price AS DOUBLE)) * NUMBER", False),
@@ -308,6 +308,7 @@ def test_apply_warns_if_a_derived_view_stores_a_float_of_decimals(store, value, 
 
     store.apply(SALES, quiet=True)
     assert advises_a_cast(store, derived) == is_warned
+    assert not store.sql(derived("0.5").sql).to_arrow().schema.metadata, "a query stores nothing, and does not warn"
 
 
 def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):

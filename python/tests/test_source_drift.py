@@ -256,6 +256,18 @@ def test_changed_conditions_count_from_their_reading_and_not_from_a_waiting_vers
     assert shop.store.training_set(labels, name).to_arrow()[f"{name}__spend"].to_pylist() == [1.5]
 
 
+def test_the_conditions_of_a_source_that_becomes_a_mirror_count_from_their_reading(shop):
+    source = shop.overwrite("promoted", accounts([0], plan="pro") + accounts([100], plan="free"))
+    del source["changes"]
+    view = Followed(shop.store, "promoted", source, SPEND, **BY_SOURCE)
+    view.wait()
+    labels = [{"id": 100, "event_timestamp": shop.store.get("promoted", {"id": 100}).as_of}]
+    view.source |= {"changes": "mirror", "where": {"plan": "pro"}}
+    view.define(SPEND)
+    assert view.values("spend", [0, 100]) == [1.5, None]
+    assert shop.store.training_set(labels, "promoted").to_arrow()["promoted__spend"].to_pylist() == [1.5]
+
+
 def test_the_new_versions_of_a_delta_table_are_measured_as_one(shop):
     view = shop.mirror("versioned", shop.overwrite("versioned", accounts(range(200))), **BY_SOURCE)
     with view.paused():

@@ -63,9 +63,9 @@ impl TablePosition {
         TimestampUs(time)
     }
 
-    /// Whether a mirror's `where` or `deleted` have changed since its last comparison.
+    /// Whether a mirror has read rows before, and was not yet compared under its present `where` and `deleted`.
     pub(super) fn has_other_conditions(&self, request: &Request) -> bool {
-        is_mirror(request) && self.compared.is_some() && self.conditions != conditions_checksum(request)
+        is_mirror(request) && self.time.is_some() && self.conditions != conditions_checksum(request)
     }
 
     /// The start of a table that has replaced this one.
