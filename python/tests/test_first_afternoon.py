@@ -30,7 +30,8 @@ def test_a_float_with_too_many_places_for_its_decimal_loads_once_it_is_rounded(s
     frame = pd.DataFrame({"id": [1], "at": DAY, "price": 0.1 + 0.2})
     with pytest.raises(lineate.WrongTypeError, match="round the column"):
         shared.ingest(prices, frame)
-    assert shared.ingest(prices, frame.round({"price": 2})) == 1
+    with pytest.warns(lineate.DataWarning, match="floats read as decimal"):
+        assert shared.ingest(prices, frame.round({"price": 2})) == 1
 
 
 def test_a_preview_has_the_warnings_of_its_plan(shared):
