@@ -95,7 +95,7 @@ const OF_FIRST_BUILD: [&str; 2] = ["test-quick", "demo"];
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
 
 /// The release that `semver` compares with, and the crates that programs of users import.
-const SEMVER_BASELINE: &str = "e3a6e122";
+const SEMVER_BASELINE: &str = "86287066";
 const SEMVER_PACKAGES: [&str; 3] = ["lineate-client", "lineate-proto", "lineate-types"];
 
 /// The steps, in order.
@@ -126,7 +126,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "semver",
-        about: "the Rust client breaks no program of version 0.18.0; installs cargo-semver-checks in target",
+        about: "the Rust client breaks no program of version 0.19.0; installs cargo-semver-checks in target",
         run: semver,
     },
     Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
