@@ -5,7 +5,9 @@ import json
 import random
 import subprocess
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import lineate
 import polars as pl
@@ -367,3 +369,31 @@ def test_only_a_query_from_before_a_withdrawal_is_marked(trial):
     made = trial.training_set([plain(1)], "copy")
     assert "view:" + trial._client.project + "/v@v1" in trial.trace(made).tree
     assert "made from withdrawn" not in trial.trace(made).tree
+
+
+@pytest.mark.parametrize("operation", ["withdraw", "refresh"])
+def test_now_is_not_in_the_future_while_other_rows_are_written(tmp_path, operation):
+    derived = "views:\n  - {name: totals, entity: item, sql: 'SELECT id, x FROM prices'}\n"
+    Lineate(tmp_path).json("apply", "-", stdin=DEFINITIONS.replace("views:\n", derived))
+    with serving(tmp_path) as server, lineate.connect(server.address) as store, ThreadPoolExecutor() as threads:
+        since, has_ended = now(), threading.Event()
+        store.push("prices", [row(0, 0, 1)])
+
+        def count_rows_until(end):
+            if operation == "refresh":
+                return store.refresh("totals", at=end)[0].rows
+            return store.withdraw("view:prices", since=since, until=end, plan=True).rows
+
+        def keep_writing():
+            table = pl.DataFrame([row(key, 0, 1) for key in range(5_000)])
+            while not has_ended.is_set():
+                store.push("twin", table)
+
+        writing = threads.submit(keep_writing)
+        try:
+            assert [count_rows_until(now()) for _ in range(20)] == [1] * 20
+        finally:
+            has_ended.set()
+        writing.result()
+        with pytest.raises(lineate.InvalidError, match="is in the future"):
+            count_rows_until(now() + datetime.timedelta(hours=1))

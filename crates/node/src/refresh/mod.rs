@@ -113,6 +113,9 @@ impl Refresher {
             )));
         }
         let node = &context.node;
+        if let RefreshTime::At(at) | RefreshTime::Again(at) = time {
+            node.lookups().catch_up_to(at).await?;
+        }
         let now =
             node.time().time_of(node.lookups().lookup_time(None, Freshness::default()).await?.read_point());
         let mut refreshing = Refreshing { refresher: self, context, now, done: Vec::new(), skipping: None };

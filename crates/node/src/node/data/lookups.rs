@@ -46,6 +46,20 @@ impl LookupsHandle<'_> {
         self.node.inner.online.moment(at, freshness).await
     }
 
+    /// Waits until read points have reached a time of day, unless it is in the future. They stay behind the clock while a write is
+    /// under way, so without this a caller's "now" can seem to be in the future. Internal.
+    ///
+    /// # Errors
+    /// Returns an error if the leader of the cluster cannot be reached.
+    #[doc(hidden)]
+    pub async fn catch_up_to(self, time: TimestampUs) -> Result<()> {
+        // A log without disk space cannot reserve later times, so waiting would not help.
+        if time <= self.node.time().now() && self.node.inner.replica.commands.check_space().is_ok() {
+            self.lookup_time(Some(time.into()), Freshness::default()).await?;
+        }
+        Ok(())
+    }
+
     /// Returns the resolved plan of a service for [`Self::look_up`]. It is computed once per catalog version.
     ///
     /// # Errors

@@ -41,6 +41,9 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
     work::run(
         app,
         |_| async move {
+            if let Some(until) = request.until_us {
+                worker.node().lookups().catch_up_to(TimestampUs(until)).await?;
+            }
             let now = lookup::time(&worker, None, Freshness::default()).await?.read_point();
             let rows = wanted_rows(&worker, &request, now).await?;
             if !request.plan {
