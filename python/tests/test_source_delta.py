@@ -458,3 +458,81 @@ def test_an_idle_mirror_renews_its_rows(lake):
     with lake.follow("renewed", source={"changes": "mirror"}, ttl="4s", **{"from": {"at": "__timestamp"}}) as view:
         view.until(lambda _: len(view.history("n")) > 1)
         assert set(view.history("n", "__deleted")) == {(10, False)}
+
+
+def live_and_trained(view, keys, change):
+    """What a lookup returns before a change of the source's settings, and then a training set for that time."""
+    answer = view.store.get(view.name, {"id": keys})
+    view.source |= change
+    view.define(N)
+    view.store.resume_source(view.name)
+    view.wait()
+    labels = [{"id": key, "event_timestamp": answer.as_of} for key in keys]
+    column = f"{view.name}__n"
+    return answer.to_dict()[column], view.store.training_set(labels, view.name).to_arrow()[column].to_pylist()
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "change", "served", "afterwards"),
+    [
+        ("narrowed", {}, {"where": {"plan": "pro"}}, [20, 30], [12, None, 30]),
+        ("widened", {"where": {"plan": "pro"}}, {"where": {"plan": ["pro", "free"]}}, [None, 30], [12, 20, 30]),
+        ("marked", {"where": {"plan": ["pro", "free"]}}, {"deleted": {"plan": "free"}}, [20, 30], [12, None, 30]),
+    ],
+)
+def test_new_conditions_do_not_count_from_an_update_that_waits(lake, name, before, change, served, afterwards):
+    table = rows({1: 10, 2: 20, 3: 30}, plan=["pro", "free", "pro"]).drop_columns(["at"])
+    lake.write(name, table, configuration=FEED)
+    with lake.follow(name, source=before, **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        lake.store.pause_source(name)
+        lake.table(name).update({"n": "11"}, predicate="id = 1")
+        lake.table(name).update({"n": "12"}, predicate="id = 1")
+        assert live_and_trained(view, [2, 3], change) == (served, served)
+        assert view.values("n", [1, 2, 3]) == afterwards
+
+
+def test_new_conditions_lose_no_row_that_the_table_has_dropped_meanwhile(lake):
+    lake.write("kept", rows({1: 10}, plan=["pro"]), configuration=FEED)
+    with lake.follow("kept", source={"changes": "append"}) as view:
+        view.wait()
+        with view.paused():
+            lake.table("kept").update({"n": "11"}, predicate="id = 1")
+            lake.write("kept", rows({2: 20}, plan=["pro"]))
+            lake.table("kept").delete("id = 2")
+            view.source["where"] = {"plan": "pro"}
+            view.define(N)
+        assert view.values("n", [1, 2]) == [11, 20]
+
+
+def test_new_conditions_do_not_bring_back_a_key_that_was_erased_while_its_row_waited(lake):
+    lake.write("forgotten", rows({1: 10}, plan=["pro"]).drop_columns(["at"]), configuration=FEED)
+    with lake.follow("forgotten", **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        with view.paused():
+            lake.table("forgotten").update({"n": "11"}, predicate="id = 1")
+            lake.write("forgotten", rows({902: 20}, plan=["pro"]).drop_columns(["at"]))
+            view.erase(902)
+            view.source["where"] = {"plan": "pro"}
+            view.define(N)
+        assert view.values("n", [1, 902]) == [11, None]
+
+
+def test_under_unchanged_conditions_an_update_that_waits_counts_from_its_version(lake):
+    lake.write("steady", rows({1: 10}, plan=["pro"]).drop_columns(["at"]), configuration=FEED)
+    with lake.follow("steady", source={"where": {"plan": "pro"}}, **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        lake.store.pause_source("steady")
+        lake.table("steady").update({"n": "11"}, predicate="id = 1")
+        assert live_and_trained(view, [1], {"every": "2h"}) == ([10], [11])
+
+
+def test_earlier_labels_keep_the_dropped_rows_of_a_source_that_becomes_a_mirror(lake):
+    lake.write("promoted", rows({1: 10, 2: 20}).drop_columns(["at"]), configuration=FEED)
+    with lake.follow("promoted", source={"changes": "append"}, **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        lake.table("promoted").delete("id = 2")
+        view.wait()
+        lake.store.pause_source("promoted")
+        assert live_and_trained(view, [2], {"changes": "mirror"}) == ([20], [20])
+        assert view.values("n", [1, 2]) == [10, None]

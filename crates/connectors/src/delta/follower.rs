@@ -45,6 +45,7 @@ struct Round<'a> {
 pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Failure> {
     let table = Table::of(request)?;
     let mut position = tables::stored::<TablePosition>(request)?.unwrap_or_default();
+    position.assume_conditions(conditions_checksum(request));
     // A snapshot with the schema at the position.
     let mut reached: Option<SnapshotRef> = None;
     loop {
@@ -72,8 +73,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             round.read_versions(last + 1, &mut position, reached.take(), sink)?;
         }
         round.search_again(&mut position, sink)?;
-        let is_new_mirror = is_mirror(request) && position.compared.is_none();
-        if position.version.is_none() || position.reread || is_new_mirror {
+        if position.version.is_none() || position.reread {
             // New conditions count from now. The time of the version would take keys away from earlier labels.
             let time_ms = if has_new_conditions {
                 began.0 / 1_000
@@ -82,8 +82,9 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             };
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
-        if (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)
-            || position.has_other_conditions(request)
+        let has_new_settings = position.compared.is_none() || position.has_other_conditions(request);
+        if (is_mirror(request) && has_new_settings)
+            || (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)
             || (is_mirror(request) && sink.last_release()?.map(|time| time.0) > position.compared)
             || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
         {
@@ -166,7 +167,7 @@ impl<'a> Round<'a> {
             position.moved = None;
         }
         position.surveyed = position.time;
-        position.conditions = if is_mirror(self.request) { conditions_checksum(self.request) } else { None };
+        position.conditions = Some(conditions_checksum(self.request));
         position.compared = if is_mirror(self.request) { position.time } else { None };
         let mut sender = RowSender::new(self.request, sink, position, &name);
         self.send_table(snapshot, history, &mut sender)?;
@@ -353,11 +354,11 @@ impl<'a> Round<'a> {
                 self.note_moved_events(&pending, version, position, sink)?;
             }
             if pending.is_compared(&changes) {
-                // A comparison applies new conditions to all keys, so it must not have the time of this version.
-                let snapshot = match position.has_other_conditions(self.request) {
-                    true => None,
-                    false => self.readable_at(version, sink)?,
-                };
+                // A comparison applies new conditions to all keys, so it must not have the time of this version. But a source that keeps
+                // dropped rows must see every version.
+                let skips_version =
+                    position.has_other_conditions(self.request) && !ignores_deletions(self.request);
+                let snapshot = if skips_version { None } else { self.readable_at(version, sink)? };
                 let Some(snapshot) = snapshot else {
                     position.reread = true;
                     return Ok(());

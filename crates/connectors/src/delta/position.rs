@@ -4,7 +4,7 @@ use lineate_sources::reader::{Position, Request};
 use lineate_types::TimestampUs;
 use serde::{Deserialize, Serialize};
 
-use super::{gaps::is_mirror, log};
+use super::log;
 use crate::tables;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub(super) struct TablePosition {
     /// The time of the last comparison of a mirror with its view.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) compared: Option<i64>,
-    /// The [`conditions_checksum`] at that comparison.
+    /// The [`conditions_checksum`] when the whole table was last read. Before 0.19, only mirrors with conditions stored it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) conditions: Option<u32>,
     /// Whether all versions since the first snapshot only added rows. Then the view has the created times that the table states.
@@ -63,14 +63,25 @@ impl TablePosition {
         TimestampUs(time)
     }
 
-    /// Whether a mirror has read rows before, and was not yet compared under its present `where` and `deleted`.
+    /// Whether the source has read rows before, but not yet the whole table under its present `where` and `deleted`.
     pub(super) fn has_other_conditions(&self, request: &Request) -> bool {
-        is_mirror(request) && self.time.is_some() && self.conditions != conditions_checksum(request)
+        self.time.is_some() && self.conditions != Some(conditions_checksum(request))
+    }
+
+    /// Completes a position without `conditions`. A mirror had none then. Any other source is taken to have had the `present` ones, since
+    /// a change would make it skip versions.
+    pub(super) fn assume_conditions(&mut self, present: u32) {
+        self.conditions.get_or_insert(if self.compared.is_some() {
+            checksum_of(Vec::new())
+        } else {
+            present
+        });
     }
 
     /// The start of a table that has replaced this one.
     pub(super) fn next_pass(&self) -> Self {
-        Self { pass: self.pass.saturating_add(1), time: self.time, ..Self::default() }
+        let pass = self.pass.saturating_add(1);
+        Self { pass, time: self.time, conditions: self.conditions, ..Self::default() }
     }
 
     pub(super) fn to_position(&self) -> Position {
@@ -81,23 +92,37 @@ impl TablePosition {
     }
 }
 
-/// Changes when `where` or `deleted` do. `None` for a source without them.
-pub(super) fn conditions_checksum(request: &Request) -> Option<u32> {
+/// Changes when `where` or `deleted` do.
+pub(super) fn conditions_checksum(request: &Request) -> u32 {
     let mut all = Vec::new();
     for (setting, conditions) in [("where", &request.source.filter), ("deleted", &request.source.deleted)] {
         for condition in conditions.iter().flatten() {
             all.push(serde_json::json!([setting, condition.path, condition.values, condition.is_negated]));
         }
     }
-    if all.is_empty() {
-        return None;
-    }
-    Some(log::checksum(serde_json::Value::Array(all).to_string().as_bytes()))
+    checksum_of(all)
+}
+
+fn checksum_of(conditions: Vec<serde_json::Value>) -> u32 {
+    log::checksum(serde_json::Value::Array(conditions).to_string().as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_mirror_is_known_to_have_had_no_conditions() {
+        for (stored, expected) in [
+            (r#"{"table":"","pass":0}"#, 7),
+            (r#"{"table":"","pass":0,"compared":5}"#, log::checksum(b"[]")),
+            (r#"{"table":"","pass":0,"conditions":6}"#, 6),
+        ] {
+            let mut position: TablePosition = serde_json::from_str(stored).expect("is a position");
+            position.assume_conditions(7);
+            assert_eq!(position.conditions, Some(expected), "{stored}");
+        }
+    }
 
     #[test]
     fn positions_keep_their_format() {
