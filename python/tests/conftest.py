@@ -52,6 +52,12 @@ def pytest_unconfigure():
     gc.unfreeze()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _collect_earlier_garbage():
+    """What other files have left unclosed must not warn in a test that records all warnings."""
+    gc.collect()
+
+
 @pytest.fixture
 def place(tmp_path) -> Lineate:
     """The program in an empty directory; its store is `store`."""

@@ -152,9 +152,9 @@ def test_a_cursor_reads_new_rows_and_a_lower_one_starts_a_comparison(warehouse):
 
     with warehouse.follow("orders", source=source) as view:
         view.watch(lambda: view.status().lag_seconds is not None)
-        warehouse.run("DELETE FROM orders; INSERT INTO orders VALUES (2, '2024-03-01T10:00:00Z', 2)")
+        warehouse.run("BEGIN; DELETE FROM orders; INSERT INTO orders VALUES (2, '2024-03-01T10:00:00Z', 2); COMMIT")
         until_served([1, 2, None])
-        warehouse.run("DELETE FROM orders; INSERT INTO orders VALUES (3, '2024-02-01T09:00:00Z', 3)")
+        warehouse.run("BEGIN; DELETE FROM orders; INSERT INTO orders VALUES (3, '2024-02-01T09:00:00Z', 3); COMMIT")
         until_served([None, None, 3])
 
 

@@ -53,7 +53,7 @@ def behind_derived_views(store, name: str, days: list[float], **options) -> None
     store.refresh(upper, at=day(2))
 
 
-@pytest.mark.filterwarnings("error")
+@pytest.mark.filterwarnings("error::lineate.DataWarning")
 def test_the_total_of_the_own_day_is_found_behind_derived_views(shared):
     behind_derived_views(shared, "daily", [1, 2, 3])
     with pytest.warns(
