@@ -223,13 +223,18 @@ def test_definitions_have_the_rule_of_queries(store):
         ("SELECT id, round(sum(ratio * discount * NUMBER), 2) AS v FROM items GROUP BY id", False),
         ("SELECT id, round(sum(CAST(discount AS DOUBLE) * NUMBER), 2) AS v FROM items GROUP BY id", False),
         ("SELECT id, part > 0.1 AS v FROM (SELECT id, round(discount * NUMBER, 2) AS part FROM items)", False),
+        ("SELECT id, round(max(round(discount * NUMBER, 3)), 2) AS v FROM items GROUP BY id", True),
+        ("SELECT id, round(max(round(discount * NUMBER, 2)), 2) AS v FROM items GROUP BY id", False),
+        ("SELECT id, round(max(round(discount * NUMBER, 3)), 0) AS v FROM items GROUP BY id", False),
+        ("SELECT id, CAST(max(round(discount * NUMBER, 3)) AS DECIMAL(9, 2)) AS v FROM items GROUP BY id", True),
+        ("SELECT id, CAST(max(round(discount * NUMBER, 2)) AS DECIMAL(9, 2)) AS v FROM items GROUP BY id", False),
     ],
 )
 def test_a_value_that_is_not_followed_gets_a_warning_whose_cast_helps(store, statement, is_warned):
     cast = "CAST(1.19 AS DECIMAL(3, 2))"
     for number, expected in (("1.19", is_warned), (cast, False)):
         text = statement.replace("NUMBER", number)
-        with warnings.catch_warnings(record=True, action="always") as caught:
+        with warnings.catch_warnings(record=True, action="always", category=lineate.DataWarning) as caught:
             assert not store.sql(text).to_arrow().schema.metadata
         planned = [one for one in store.plan(lineate.View("totals", ITEM, sql=text)).warnings if WARNING in one]
         assert [cast in str(one.message) for one in caught] == [cast in one for one in planned] == [True] * expected
@@ -311,14 +316,71 @@ def test_apply_warns_if_a_derived_view_stores_a_float_of_decimals(store, value, 
     assert not store.sql(derived("0.5").sql).to_arrow().schema.metadata, "a query stores nothing, and does not warn"
 
 
+def warnings_about_averages(store, service):
+    return [one for one in store.plan(service).warnings if "an `avg` of decimals is a float" in one]
+
+
+@pytest.mark.parametrize(
+    ("value", "expression", "is_warned"),
+    [
+        ("price", "round(MEAN, 2)", True),
+        ("price", "trunc(MEAN, 2)", True),
+        ("price", "CAST(MEAN AS DECIMAL(12, 2))", True),
+        ("price", "round(coalesce(MEAN, 0), 2)", True),
+        ("price", "sales__price > 3 * MEAN", True),
+        ("price", "round(half, 2)", True),
+        ("price * 0.5", "round(MEAN, 2)", True),
+        ("price * 0.1", "MEAN > 0.3", True),
+        ("price", "round(MEAN, 0)", False),
+        ("price", "sales__price > MEAN", False),
+        ("price", "MEAN >= 9.995", False),
+        ("price", "floor(MEAN)", False),
+        ("price", "sales__price / MEAN", False),
+        ("price", "round(MEAN * sales__rate, 2)", False),
+        ("price", "round(CAST(MEAN AS DOUBLE), 2)", False),
+        ("rate", "round(MEAN, 2)", False),
+    ],
+)
+def test_apply_warns_if_a_feature_rounds_an_average_of_decimals(store, value, expression, is_warned):
+    paid = lineate.Aggregates("paid", ITEM, events=SALES, features={"mean": lineate.Avg(value, over="7d")})
+    on_demand = {"half": "paid__mean_7d / 2", "shown": expression.replace("MEAN", "paid__mean_7d")}
+    found = warnings_about_averages(store, lineate.Service("offers", [SALES, paid], on_demand=on_demand))
+    assert ["shown: " in one for one in found] == [True] * is_warned
+
+
+@pytest.mark.parametrize(
+    ("feature", "pool", "expression", "is_warned"),
+    [
+        ("items.discount", "avg", "round(others__discount, 2)", True),
+        ("items.discount", "sum", "round(others__discount, 1)", False),
+        ("items.ratio", "avg", "round(others__ratio, 2)", False),
+        ("paid.mean_7d", "max", "round(others__mean_7d, 2)", True),
+        ("paid.mean_7d", "max", "others__mean_7d > 0.3", False),
+        ("paid.mean_7d", "sum", "others__mean_7d > 0.3", True),
+        ("paid.mean_7d", None, "round(others__mean_7d[1], 2)", True),
+    ],
+)
+def test_an_average_of_decimals_is_followed_through_a_list_of_keys(store, feature, pool, expression, is_warned):
+    views = {
+        "items": lineate.View("items", ITEM, TYPES),
+        "paid": lineate.Aggregates("paid", ITEM, events=SALES, features={"mean": lineate.Avg("price", over="7d")}),
+    }
+    baskets = lineate.View("baskets", ITEM, {"members": "list<int64>"})
+    view, name = feature.split(".")
+    others = views[view].use(name, alias="others", keys={"id": "baskets.members"}, pool=pool)
+    store.apply(baskets, views[view], quiet=True)
+    service = lineate.Service("bundles", [baskets, others], on_demand={"shown": expression})
+    assert len(warnings_about_averages(store, service)) == is_warned
+
+
 def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):
-    totals = {"spent": lineate.Sum("price", over="all"), "times": lineate.Count(over="all")}
+    totals = {"spent": lineate.Sum("price", over="all"), "times": lineate.Count("price", over="all")}
     paid = lineate.Aggregates("totals", ITEM, events=SALES, features=totals)
     mean = {"mean": "round(totals__spent_all / totals__times_all, 2)"}
     store.apply(lineate.Service("means", [paid], on_demand=mean), quiet=True)
-    sold = {"id": [1, 1], "event_timestamp": ROWS["event_timestamp"][:2], "rate": [1.0, 1.0]}
-    store.ingest(SALES, pa.table(sold | {"price": [Decimal("9.99"), Decimal("10.00")]}))
-    assert store.get("means", {"id": [1]}).to_dict()["mean"] == [Decimal("10.00")]
+    sold = {"id": [1] * 3, "event_timestamp": ROWS["event_timestamp"][:3], "rate": [1.0] * 3}
+    store.ingest(SALES, pa.table(sold | {"price": [Decimal("9.99"), Decimal("10.00"), None]}))
+    assert store.get("means", {"id": [1, 2]}).to_dict()["mean"] == [Decimal("10.00"), None]
 
 
 @pytest.mark.parametrize(
@@ -336,6 +398,14 @@ def test_a_float_is_followed_through_a_feature_however_its_name_is_written(store
         return lineate.Service("invoices", [SALES], on_demand=on_demand)
 
     assert advises_a_cast(store, service) == is_warned
+
+
+def test_a_float_that_is_too_long_to_follow_gets_the_warning(store):
+    def service(number):
+        on_demand = {"half": f"sales__price * {number} /* {'long ' * 1_000} */", "shown": "round(half, 2)"}
+        return lineate.Service("invoices", [SALES], on_demand=on_demand)
+
+    assert advises_a_cast(store, service)
 
 
 def test_a_quotient_with_a_length_keeps_its_fraction_or_warns(store):

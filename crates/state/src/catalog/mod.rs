@@ -9,6 +9,7 @@ mod copies;
 mod derived;
 mod history;
 mod index;
+mod lost_digits;
 mod on_demand;
 mod plan;
 mod renames;
@@ -37,10 +38,11 @@ pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
+pub use lost_digits::INEXACT_ARITHMETIC;
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
-pub use revisions::{ExpressionEngine, INEXACT_ARITHMETIC, Reviewer, Revising};
+pub use revisions::{ExpressionEngine, Reviewer, Revising};
 #[doc(hidden)]
 pub use shares::Share;
 

@@ -9,18 +9,13 @@ use lineate_types::{
 };
 
 use super::{
-    Catalog, CheckExpression, CheckedExpression, on_demand, revised_queries, watches::holds_rows_of,
+    Catalog, CheckExpression, CheckedExpression, lost_digits::is_about_lost_digits, on_demand,
+    revised_queries, watches::holds_rows_of,
 };
 use crate::level::Level;
 
 /// The most features or views that one warning names.
 const NAMED: usize = 5;
-
-/// How the warning begins that exact arithmetic cannot follow a value. Internal.
-#[doc(hidden)]
-pub const INEXACT_ARITHMETIC: &str = "arithmetic on a decimal and";
-/// The longest expression that is reviewed with the features that it uses written out.
-const WRITTEN_OUT_BYTES: usize = 4_096;
 
 /// Each revision, and the first level at which all nodes can read it. Its length forces a row for a new revision.
 const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] = [
@@ -313,44 +308,16 @@ impl Reviewer<'_> {
     pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
         let Some(on_demand) = &service.on_demand else { return Vec::new() };
         let columns = on_demand::columns(self.catalog, service);
-        let mut floats: BTreeMap<&str, String> = BTreeMap::new();
         let mut doubts = Vec::new();
-        for feature in &on_demand.features {
+        let lost_digits = self.lost_digits_of_service(service, &columns);
+        for (feature, lost) in on_demand.features.iter().zip(lost_digits) {
             let mut warnings = self.engine.warnings(&feature.expression, &columns);
-
-            // Exact arithmetic follows a float through another feature no more than through a list, in which the engine can see it.
-            let is_inexact = |warning: &String| is_about_lost_digits(warning);
-            let whole = written_out(&feature.expression, &floats);
-            if whole != feature.expression && !warnings.iter().any(is_inexact) {
-                warnings.extend(self.engine.warnings(&whole, &columns).into_iter().filter(is_inexact));
+            if !warnings.iter().any(|warning| is_about_lost_digits(warning)) {
+                warnings.extend(lost);
             }
-            if feature.data_type == DataType::Float64 && whole.len() <= WRITTEN_OUT_BYTES {
-                floats.insert(feature.name.as_str(), format!("make_array({whole}\n)[1]"));
-            }
-
             doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
         }
         doubts
-    }
-
-    /// The warning about the first aggregate that keeps a float, although it would keep a decimal if its written numbers were cast.
-    fn lost_digits_of_windows(self, view: &ViewDefinition) -> Option<String> {
-        let expressions = self.event_expressions(view);
-        view.features.iter().zip(&view.aggregates()?.features).find_map(|(feature, aggregate)| {
-            let addition = match aggregate.function.as_str() {
-                "sum" if aggregate.function.half_life().is_none() => " + 0",
-                "min" | "max" | "mode" | "last_k" | "top_k" => "",
-                _ => return None,
-            };
-            let value = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)?;
-            let columns = expressions.get(value.text.as_str())?;
-
-            // Exact arithmetic follows a value into a window no more than into a list, in which the engine can see it.
-            let rounded = format!("round(make_array({}\n)[1]{addition})", value.text);
-            let warnings = self.engine.warnings(&rounded, columns);
-            let warning = warnings.iter().find(|warning| is_about_lost_digits(warning))?;
-            Some(format!("{}: {warning}", feature.name))
-        })
     }
 
     /// The zone that the steps of a new version of some aggregates would follow.
@@ -438,7 +405,7 @@ impl Reviewer<'_> {
     }
 
     /// The distinct expressions of a view of aggregates, each with its columns.
-    fn event_expressions(self, view: &ViewDefinition) -> BTreeMap<&str, Vec<(String, DataType)>> {
+    pub(super) fn event_expressions(self, view: &ViewDefinition) -> BTreeMap<&str, Vec<(String, DataType)>> {
         let mut found = BTreeMap::new();
         let Some(aggregates) = view.aggregates() else { return found };
         let Some(events) = self.catalog.view_by_id(aggregates.events) else { return found };
@@ -470,35 +437,6 @@ pub(super) fn difference(old: Revision, new: Revision) -> Option<String> {
 /// The expressions of an aggregate, unless they are plain columns.
 fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpression> {
     aggregate.expressions().filter(|expression| Name::new(expression.text.as_str()).is_err())
-}
-
-fn is_about_lost_digits(warning: &str) -> bool {
-    warning.starts_with(INEXACT_ARITHMETIC)
-}
-
-/// An expression in which some names, bare or quoted, are replaced by what they stand for. Texts and comments stay as they are.
-fn written_out(expression: &str, replacements: &BTreeMap<&str, String>) -> String {
-    let mut whole = String::new();
-    let mut rest = expression;
-    while !rest.is_empty() {
-        let (piece, after) = rest.split_at(length_of_first_piece(rest));
-        let name = piece.trim_matches(['"', '`']).to_lowercase();
-        whole.push_str(replacements.get(name.as_str()).map_or(piece, String::as_str));
-        rest = after;
-    }
-    whole
-}
-
-/// The bytes of the word, quoted name, text, comment or other character with which an expression begins.
-fn length_of_first_piece(expression: &str) -> usize {
-    const ENCLOSURES: [(&str, &str); 5] = [("'", "'"), ("\"", "\""), ("`", "`"), ("--", "\n"), ("/*", "*/")];
-    for (opening, closing) in ENCLOSURES {
-        if let Some(inside) = expression.strip_prefix(opening) {
-            return inside.find(closing).map_or(expression.len(), |end| opening.len() + end + closing.len());
-        }
-    }
-    let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
-    expression.find(is_separator).unwrap_or(expression.len()).max(expression.ceil_char_boundary(1))
 }
 
 /// Names features, each with the rare cases in which it is wrong, if there are no others.

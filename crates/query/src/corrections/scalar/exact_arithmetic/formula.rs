@@ -92,6 +92,12 @@ impl Formula {
         })
     }
 
+    /// The most places of its value, if its last step rounds to a constant number of them.
+    pub(super) fn rounded_places(&self) -> Option<usize> {
+        let [.., Step::Constant(count), Step::Round(_)] = self.steps.as_slice() else { return None };
+        usize::try_from(count.to_decimal(0)?.0.max(0)).ok()
+    }
+
     /// Applies a step to this operand, and to a second one if it takes two.
     pub(super) fn then(mut self, step: Step, second: Option<Self>) -> Self {
         // As a product, `price / 2.0` can be computed with decimals.

@@ -40,6 +40,8 @@ struct Origin {
     written: Option<String>,
     /// A written double that is in its arithmetic, which therefore rounds.
     computed_with: Option<String>,
+    /// The most places of the exact number that it stands for, unless it is computed.
+    places: usize,
 }
 
 impl Origin {
@@ -50,12 +52,14 @@ impl Origin {
                 has_decimal: all.has_decimal || next.has_decimal,
                 written: all.written.or(next.written),
                 computed_with: all.computed_with.or(next.computed_with),
+                places: all.places.max(next.places),
             })
         })
     }
 
     fn of_type(number: &DataType) -> Option<Self> {
-        is_exact(number).then(|| Self { has_decimal: number.is_decimal(), ..Self::default() })
+        let places = places_of(number);
+        is_exact(number).then(|| Self { has_decimal: number.is_decimal(), places, ..Self::default() })
     }
 
     fn computed(self) -> Self {
@@ -108,6 +112,16 @@ impl Search {
         self.found = self.found.take().or_else(|| origin?.computed_with);
     }
 
+    /// Notes that a value is rounded, to a number of places if that is known. Dropping some of its places but not all is arithmetic of
+    /// its own: the double nearest to 9.995 becomes 9.99.
+    fn rounds(&mut self, operands: &[Option<Origin>], places: Option<usize>) {
+        let origin = Origin::of_all(operands.iter().cloned()).map(|origin| {
+            let is_safe = places.is_some_and(|places| places == 0 || places >= origin.places);
+            if is_safe { origin } else { origin.computed() }
+        });
+        self.decides(&[origin]);
+    }
+
     /// The origin of each column of a plan. `outer` has the columns of the queries around it.
     fn columns(&mut self, plan: &LogicalPlan, outer: &Columns) -> Vec<Option<Origin>> {
         let (mut visible, mut of_inputs) = (outer.clone(), Vec::new());
@@ -157,7 +171,10 @@ impl Search {
             operands.push(self.origin(operand, schema, columns));
             Ok(TreeNodeRecursion::Continue)
         });
-        let written = |number: String| Some(Origin { written: Some(number), ..Origin::default() });
+        let written = |number: String| {
+            let places = Digits::of_text(&number).places;
+            Some(Origin { written: Some(number), places, ..Origin::default() })
+        };
         let of_call = |name: &str, arguments: usize| {
             let is_in = |list: &str| list.split_whitespace().any(|listed| listed == name);
             let origin = Origin::of_all(operands.iter().take(arguments).cloned())?;
@@ -173,7 +190,7 @@ impl Search {
             Expr::Cast(Cast { field, .. }) | Expr::TryCast(TryCast { field, .. })
                 if is_exact(field.data_type()) =>
             {
-                self.decides(&operands);
+                self.rounds(&operands, Some(places_of(field.data_type())));
                 None
             }
             Expr::Cast(cast) if !is_marked(cast) => Origin::of_all(operands),
@@ -210,8 +227,10 @@ impl Search {
             Expr::AggregateFunction(call) => of_call(call.func.name(), call.params.args.len()),
             Expr::WindowFunction(call) => of_call(call.fun.name(), call.params.args.len()),
             Expr::ScalarFunction(call) => {
-                if call.name() == "nullif" || rounding_of(call.name()).is_some() {
+                if call.name() == "nullif" {
                     self.decides(&operands);
+                } else if rounding_of(call.name()).is_some() {
+                    self.rounds(&operands, call.args.get(1).map_or(Some(0), written_count));
                 }
                 match (LongNumber::of(value), Formula::of_call(value)) {
                     (Some(number), _) => written(number.text().to_owned()),
@@ -220,6 +239,7 @@ impl Search {
                         has_decimal: operands.iter().flatten().any(|input| input.has_decimal),
                         written: formula.written_number(),
                         computed_with: None,
+                        places: formula.rounded_places().unwrap_or(usize::MAX),
                     }),
                     _ if alternatives(value).is_empty() => of_call(call.name(), call.args.len()),
                     _ => Origin::of_all(operands),
@@ -228,5 +248,25 @@ impl Search {
             _ => None,
         };
         Origin::of_type(&value.get_type(schema).ok()?).or(of_double)
+    }
+}
+
+/// The places of a decimal type, or 0.
+fn places_of(number: &DataType) -> usize {
+    match number {
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => {
+            usize::try_from(*scale).unwrap_or(0)
+        }
+        _ => 0,
+    }
+}
+
+/// The value of an argument that is a written count, also if it has been cast to the type that its function takes.
+fn written_count(argument: &Expr) -> Option<usize> {
+    match argument {
+        Expr::Literal(ScalarValue::Int64(Some(count)), _) => usize::try_from(*count).ok(),
+        Expr::Literal(ScalarValue::Int32(Some(count)), _) => usize::try_from(*count).ok(),
+        Expr::Cast(cast) => written_count(&cast.expr),
+        _ => None,
     }
 }
