@@ -121,14 +121,14 @@ def test_expired_versions_are_named_and_the_rest_is_read_once(here):
 
 
 def test_a_recreated_table_stops_and_places_stay_unique(here):
-    bad = rows({1: 10, 2: 2**40})
-    here.write("again", bad)
+    here.write("again", rows({1: 10, 2: 2**40}))
     with here.follow("again", {"n": "int32"}) as view:
         assert view.wait().rejected == 1
         [earlier] = view.rejected()
         with view.paused():
             shutil.rmtree(here.directory / "again")
-            here.write("again", bad)
+            # A rejection with the same error and payload would keep its first place.
+            here.write("again", rows({1: 10, 2: 2**41}))
             here.write("again", rows({3: 30}))
         assert "was recreated" in view.error("stopped")
         assert "read from its start" in view.accept_gap()
