@@ -281,7 +281,8 @@ def advises_a_cast(store, definition_with):
         (lineate.Max, "PRICE * NUMBER", {}, True),
         (lineate.LastK, '"price" - NUMBER', {"k": 2}, True),
         (lineate.Max, "round(price * NUMBER, 2)", {}, False),
-        (lineate.Avg, "price * NUMBER", {}, False),
+        (lineate.Avg, "price * NUMBER", {}, True),
+        (lineate.Avg, "price * NUMBER", {"half_life": "1h"}, False),
         (lineate.Sum, "price * NUMBER", {"half_life": "1h"}, False),
         (lineate.Sum, "price * rate * NUMBER", {}, False),
         (lineate.Sum, "CAST(price AS DOUBLE) * NUMBER", {}, False),
@@ -329,8 +330,7 @@ def warnings_about_averages(store, service):
         ("price", "round(coalesce(MEAN, 0), 2)", True),
         ("price", "sales__price > 3 * MEAN", True),
         ("price", "round(half, 2)", True),
-        ("price * 0.5", "round(MEAN, 2)", True),
-        ("price * 0.1", "MEAN > 0.3", True),
+        (f"price * {HALF}", "round(MEAN, 2)", True),
         ("price", "round(MEAN, 0)", False),
         ("price", "sales__price > MEAN", False),
         ("price", "MEAN >= 9.995", False),
@@ -371,6 +371,36 @@ def test_an_average_of_decimals_is_followed_through_a_list_of_keys(store, featur
     store.apply(baskets, views[view], quiet=True)
     service = lineate.Service("bundles", [baskets, others], on_demand={"shown": expression})
     assert len(warnings_about_averages(store, service)) == is_warned
+
+
+@pytest.fixture(scope="module")
+def bills(store):
+    """A service with averages of decimals and of floats, and a training set of it."""
+    means = {"price": lineate.Avg("price", over="7d"), "rate": lineate.Avg("rate", over="7d")}
+    store.apply(lineate.Service("bills", [lineate.Aggregates("mean", ITEM, events=SALES, features=means)]), quiet=True)
+    with warnings.catch_warnings(action="ignore", category=lineate.DataWarning):
+        store.training_set(ROWS.select(["id", "event_timestamp"]), "bills", name="billed")
+
+
+@pytest.mark.usefixtures("bills")
+@pytest.mark.parametrize("table", ["billed__dataset", "training_set((SELECT id, event_timestamp FROM items), 'bills')"])
+@pytest.mark.parametrize(
+    ("statement", "is_warned"),
+    [
+        ("SELECT round(mean__price_7d, 2) FROM TABLE", True),
+        ("SELECT round(highest, 2) FROM (SELECT max(mean__price_7d) AS highest FROM TABLE)", True),
+        ("SELECT id FROM items WHERE discount > (SELECT 3 * min(mean__price_7d) FROM TABLE)", True),
+        ("SELECT round(1.19 * mean__price_7d, 2) FROM TABLE", True),
+        ("SELECT * FROM profile((SELECT round(mean__price_7d, 2) AS rounded FROM TABLE))", True),
+        ("SELECT * FROM TABLE WHERE mean__price_7d > 9.995", False),
+        ("SELECT round(CAST(mean__price_7d AS DOUBLE), 2) FROM TABLE", False),
+        ("SELECT round(mean__rate_7d, 2), mean__price_7d / 2 FROM TABLE", False),
+    ],
+)
+def test_a_query_warns_if_it_rounds_an_average_of_decimals(store, table, statement, is_warned):
+    with warnings.catch_warnings(record=True, action="always", category=lineate.DataWarning) as caught:
+        store.sql(statement.replace("TABLE", table)).to_arrow()
+    assert ["an `avg` of decimals is a float" in str(one.message) for one in caught] == [True] * is_warned
 
 
 def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):

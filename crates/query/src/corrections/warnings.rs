@@ -159,13 +159,19 @@ pub(crate) fn of_lost_digits(
     written: &LogicalPlan,
     rules: Rules,
     is_stored: bool,
+    averages_of: lost::AveragesOf,
 ) -> EngineResult<Option<String>> {
     let is_double =
         |part: &Expr| matches!(part, Expr::Literal(ScalarValue::Float64(_), _)) || is_long_number(part);
-    if !rules.compute_exactly() || !has_part(written, is_double)? {
+    let mut reads_averages = false;
+    written.apply_with_subqueries(|operator| {
+        reads_averages |= matches!(operator, LogicalPlan::TableScan(scan) if !averages_of(scan).is_empty());
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    if !rules.compute_exactly() || !(reads_averages || has_part(written, is_double)?) {
         return Ok(None);
     }
-    Ok(with_types(written, rules).and_then(|typed| lost::in_plan(&typed, is_stored)))
+    Ok(with_types(written, rules).and_then(|typed| lost::in_plan(&typed, is_stored, averages_of)))
 }
 
 /// The warning if a plan divides with a length as integers, as it does if the length is a column of a subquery. Up to the sixth revision,

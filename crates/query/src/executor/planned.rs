@@ -15,7 +15,7 @@ use datafusion::{
     catalog::default_table_source::source_as_provider,
     common::tree_node::TreeNodeRecursion,
     execution::{SessionState, TaskContext},
-    logical_expr::{Expr, LogicalPlan},
+    logical_expr::{Expr, LogicalPlan, TableScan},
     physical_plan::ExecutionPlan,
     sql::{parser::Statement, sqlparser::ast},
 };
@@ -31,7 +31,7 @@ use crate::{
         Rules, can_get_quotients, has_float, has_quotients, relational, warnings, with_written_names,
     },
     plan_checks,
-    protocol::Sources,
+    protocol::{Averages, Sources},
     statement::{self, Parsed},
     walk,
 };
@@ -174,14 +174,25 @@ impl Planned {
         )?;
         let mut found = warnings::of_plan(&analyzed)?;
         found.extend(warnings::of_ordered_fields(&self.plan)?);
-        found.extend(warnings::of_lost_digits(&self.plan, Rules::of(self.session.revision), true)?);
+        found.extend(warnings::of_lost_digits(
+            &self.plan,
+            Rules::of(self.session.revision),
+            true,
+            averages_of,
+        )?);
         Ok(found)
     }
 
     /// What the author of an ad hoc query should know. These are only the warnings of results that are probably wrong.
     pub(super) fn ad_hoc_warnings(&self) -> Result<Vec<String>> {
         let rules = Rules::of(self.session.revision);
-        let lost_digits = warnings::of_lost_digits(&self.plan, rules, false)?;
+        let (mut plans, mut lost_digits) = (vec![self.plan.clone()], None);
+        while lost_digits.is_none()
+            && let Some(plan) = plans.pop()
+        {
+            lost_digits = warnings::of_lost_digits(&plan, rules, false, averages_of)?;
+            plans.extend(queries_in_arguments(&plan)?);
+        }
         Ok(lost_digits.into_iter().chain(warnings::of_divided_lengths(&self.plan, rules)?).collect())
     }
 
@@ -256,6 +267,28 @@ async fn columns_of(state: &SessionState, plan: LogicalPlan) -> Result<SchemaRef
     Ok(analyzed.schema().inner().clone())
 }
 
+/// The queries that a plan passes to functions such as `training_set` and `profile`. They are not among its subqueries.
+fn queries_in_arguments(plan: &LogicalPlan) -> Result<Vec<LogicalPlan>> {
+    let mut queries = Vec::new();
+    plan.apply_with_subqueries(|operator| {
+        if let LogicalPlan::TableScan(scan) = operator
+            && let Ok(provider) = source_as_provider(&scan.source)
+        {
+            queries.extend(provider.downcast_ref::<Table>().and_then(Table::labels).cloned());
+            let statistics = provider.downcast_ref::<functions::Statistics>();
+            queries.extend(statistics.into_iter().flat_map(|statistics| &statistics.queries).cloned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(queries)
+}
+
+fn averages_of(scan: &TableScan) -> Averages {
+    let provider = source_as_provider(&scan.source).ok();
+    let table = provider.as_ref().and_then(|provider| provider.downcast_ref::<Table>());
+    table.map(Table::averages).cloned().unwrap_or_default()
+}
+
 /// Whether a plan only selects rows and columns of one view, such as a row by its key. Its columns are those of the view, however it is
 /// optimized.
 fn only_selects(plan: &LogicalPlan) -> Result<bool> {
@@ -282,20 +315,16 @@ fn tables_of(plan: &LogicalPlan) -> Result<BTreeMap<usize, Vec<String>>> {
     let mut tables: BTreeMap<usize, Option<(ViewId, Vec<Name>)>> = BTreeMap::new();
     while let Some(plan) = plans.pop() {
         read = read.and_then(|known| Some(&known | &derivation::all_sources(&plan)?));
+        plans.extend(queries_in_arguments(&plan)?);
         plan.apply_with_subqueries(|operator| {
             if let LogicalPlan::TableScan(scan) = operator
                 && let Ok(provider) = source_as_provider(&scan.source)
+                && let Some(table) = provider.downcast_ref::<Table>()
             {
-                let (table, statistics) =
-                    (provider.downcast_ref::<Table>(), provider.downcast_ref::<functions::Statistics>());
-                if let Some(table) = table {
-                    let view = table
-                        .view()
-                        .map(|view| (view.id, view.features.iter().map(|one| one.name.clone()).collect()));
-                    tables.insert(table.number(), view);
-                }
-                plans.extend(table.and_then(Table::labels).cloned());
-                plans.extend(statistics.into_iter().flat_map(|statistics| &statistics.queries).cloned());
+                let view = table
+                    .view()
+                    .map(|view| (view.id, view.features.iter().map(|one| one.name.clone()).collect()));
+                tables.insert(table.number(), view);
             }
             Ok(TreeNodeRecursion::Continue)
         })?;

@@ -141,7 +141,8 @@ impl Exchange<'_> {
             Call::Tables(schema) => (Reply::Names(tables::table_names(self.session, &schema)), None),
             Call::Open(wanted) => {
                 let table = tables::open(self.session, &wanted, batch.map(|labels| labels.schema()))?;
-                let info = TableInfo { number: self.tables.len(), kind: table.kind() };
+                let info =
+                    TableInfo { number: self.tables.len(), kind: table.kind(), averages: table.averages() };
                 let columns = RecordBatch::new_empty(table.schema());
                 self.tables.push(table);
                 (Reply::Table(info), Some(columns))

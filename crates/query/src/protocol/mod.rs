@@ -270,7 +270,12 @@ pub(crate) struct TableInfo {
     pub(crate) number: usize,
     #[n(1)]
     pub(crate) kind: TableKind,
+    #[n(2)]
+    pub(crate) averages: Averages,
 }
+
+/// The columns of a table that are averages of decimals, as [`lineate_state::catalog::Catalog::averages_of_decimals`] marks them.
+pub(crate) type Averages = BTreeMap<String, bool>;
 
 /// What an executor has to know about a table.
 #[derive(Debug, Clone, Encode, Decode)]

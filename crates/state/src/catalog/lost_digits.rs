@@ -6,14 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{DataType, EventExpression, Pooling, ServiceDefinition, ServiceFeature, ViewDefinition};
+use lineate_types::{DataType, Pooling, ServiceDefinition, ServiceFeature, ViewDefinition};
 
-use super::Reviewer;
+use super::{Catalog, Reviewer};
 
 /// How the warning begins that exact arithmetic cannot follow a value. Internal.
 #[doc(hidden)]
 pub const INEXACT_ARITHMETIC: &str = "arithmetic on a decimal and";
-const INEXACT_AVERAGE: &str = "an `avg` of decimals is a float, so this result can be wrong, as when the average of 9.99 and 10.00 is \
+/// The warning about an average of decimals. Internal.
+#[doc(hidden)]
+pub const INEXACT_AVERAGE: &str = "an `avg` of decimals is a float, so this result can be wrong, as when the average of 9.99 and 10.00 is \
      rounded to 9.99; divide the `sum` by the `count` of the same value instead, or cast the average to `DOUBLE` if you want a \
      float";
 
@@ -25,19 +27,48 @@ const SOME_DECIMAL: &str = "lineate__some__decimal";
 /// The text that takes the place of each of some columns in an expression.
 type StandIns = BTreeMap<String, String>;
 
+impl Catalog {
+    /// The columns of some features that are made of averages of decimals. Each is marked true if it is the float nearest to the exact
+    /// average, which compares rightly, and false if a pool has computed with such floats. Internal.
+    #[doc(hidden)]
+    pub fn averages_of_decimals<'f>(
+        &self,
+        features: impl IntoIterator<Item = &'f ServiceFeature>,
+    ) -> BTreeMap<String, bool> {
+        let is_decimal = |data_type: &DataType| matches!(data_type, DataType::Decimal { .. });
+        let average = |feature: &ServiceFeature| {
+            let (view, name) = (self.view_by_id(feature.view)?, feature.feature.as_str());
+            let is_average_of_window = view.aggregate(name).is_some_and(|aggregate| {
+                let has_decimals = aggregate.value.as_ref().is_some_and(|value| is_decimal(&value.data_type));
+                has_decimals
+                    && aggregate.function.as_str() == "avg"
+                    && aggregate.function.half_life().is_none()
+            });
+            let is_nearest = match feature.pooling {
+                Some(Pooling::Sum | Pooling::Avg) if is_average_of_window => false,
+                _ if is_average_of_window => true,
+                Some(Pooling::Avg) if is_decimal(&view.feature(name)?.1.data_type) => true,
+                _ => return None,
+            };
+            Some((feature.column(), is_nearest))
+        };
+        features.into_iter().filter_map(average).collect()
+    }
+}
+
 impl Reviewer<'_> {
-    /// The warning about the first aggregate that keeps a float, although it would keep a decimal if its written numbers were cast.
+    /// The warning about the first aggregate that takes floats, although it would take decimals if its written numbers were cast.
     pub(super) fn lost_digits_of_windows(self, view: &ViewDefinition) -> Option<String> {
         let expressions = self.event_expressions(view);
         view.features.iter().zip(&view.aggregates()?.features).find_map(|(feature, aggregate)| {
             let addition = match aggregate.function.as_str() {
-                "sum" if aggregate.function.half_life().is_none() => " + 0",
+                "sum" | "avg" if aggregate.function.half_life().is_none() => " + 0",
                 "min" | "max" | "mode" | "last_k" | "top_k" => "",
                 _ => return None,
             };
-            let value = aggregate.value.as_ref()?;
-            let warning =
-                self.lost_digits_of_value(value, addition, expressions.get(value.text.as_str())?)?;
+            let value = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)?;
+            let rounded = format!("round(make_array({}\n)[1]{addition})", value.text);
+            let warning = self.lost_digits(&rounded, expressions.get(value.text.as_str())?)?;
             Some(format!("{}: {warning}", feature.name))
         })
     }
@@ -49,15 +80,18 @@ impl Reviewer<'_> {
         columns: &[(String, DataType)],
     ) -> Vec<Option<String>> {
         let of_arithmetic = self.follow_floats(service, StandIns::new(), columns);
-        let averages: StandIns =
-            service.features.iter().filter_map(|feature| self.stand_in_for_average(feature)).collect();
+        let averages = self.catalog.averages_of_decimals(&service.features);
         if averages.is_empty() {
             return of_arithmetic;
         }
 
         // A warning that only appears with the stand-ins for averages is about an average.
+        let stand_in = |(column, data_type): &(String, DataType)| {
+            Some((column.clone(), stand_in_for_average(*averages.get(column)?, data_type)?))
+        };
+        let stand_ins = columns.iter().filter_map(stand_in).collect();
         let some_decimal = (SOME_DECIMAL.to_owned(), DataType::Decimal { precision: 12, scale: 2 });
-        let with_averages = self.follow_floats(service, averages, &[columns, &[some_decimal]].concat());
+        let with_averages = self.follow_floats(service, stand_ins, &[columns, &[some_decimal]].concat());
         let of_averages =
             with_averages.into_iter().map(|warning| warning.map(|_| INEXACT_AVERAGE.to_owned()));
         of_arithmetic.into_iter().zip(of_averages).map(|(first, second)| first.or(second)).collect()
@@ -90,56 +124,21 @@ impl Reviewer<'_> {
         warnings
     }
 
-    /// If a feature is made of averages of decimals, returns its column and an expression that has lost digits in the same way.
-    fn stand_in_for_average(self, feature: &ServiceFeature) -> Option<(String, String)> {
-        let view = self.catalog.view_by_id(feature.view)?;
-        let name = feature.feature.as_str();
-        let is_decimal = |data_type: &DataType| matches!(data_type, DataType::Decimal { .. });
-        let averaged = view.aggregate(name).and_then(|aggregate| {
-            let is_average = aggregate.function.as_str() == "avg" && aggregate.function.half_life().is_none();
-            aggregate.value.as_ref().filter(|_| is_average)
-        });
-        let is_float_of_decimals = |value: &EventExpression| {
-            let expressions = self.event_expressions(view);
-            let columns = expressions.get(value.text.as_str());
-            columns.is_some_and(|columns| self.lost_digits_of_value(value, " + 0", columns).is_some())
-        };
-
-        // An average of decimals is the float that is nearest to the exact one, so it compares rightly. Further arithmetic ends that.
-        let is_nearest = match (averaged, feature.pooling) {
-            (Some(value), pooling) if is_decimal(&value.data_type) => {
-                !matches!(pooling, Some(Pooling::Sum | Pooling::Avg))
-            }
-            (Some(value), _) if is_float_of_decimals(value) => false,
-            (None, Some(Pooling::Avg)) if is_decimal(&view.feature(name)?.1.data_type) => true,
-            _ => return None,
-        };
-        let list = match is_nearest {
-            true => format!("make_array(round({SOME_DECIMAL} * 0.5, 30))"),
-            false => format!("make_array({SOME_DECIMAL} * 0.5)"),
-        };
-        match feature.data_type(view)? {
-            DataType::Float64 => Some((feature.column(), format!("{list}[1]"))),
-            DataType::List(_) => Some((feature.column(), list)),
-            _ => None,
-        }
-    }
-
-    /// The warning that rounding would get after a window has taken a value, and computed `addition` with it.
-    fn lost_digits_of_value(
-        self,
-        value: &EventExpression,
-        addition: &str,
-        columns: &[(String, DataType)],
-    ) -> Option<String> {
-        if value.data_type != DataType::Float64 {
-            return None;
-        }
-        self.lost_digits(&format!("round(make_array({}\n)[1]{addition})", value.text), columns)
-    }
-
     fn lost_digits(self, expression: &str, columns: &[(String, DataType)]) -> Option<String> {
         self.engine.warnings(expression, columns).into_iter().find(|warning| is_about_lost_digits(warning))
+    }
+}
+
+/// An expression that has lost digits in the same way as an average of decimals, or a list of such averages.
+fn stand_in_for_average(is_nearest: bool, data_type: &DataType) -> Option<String> {
+    let list = match is_nearest {
+        true => format!("make_array(round({SOME_DECIMAL} * 0.5, 30))"),
+        false => format!("make_array({SOME_DECIMAL} * 0.5)"),
+    };
+    match data_type {
+        DataType::Float64 => Some(format!("{list}[1]")),
+        DataType::List(_) => Some(list),
+        _ => None,
     }
 }
 

@@ -38,7 +38,7 @@ pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
-pub use lost_digits::INEXACT_ARITHMETIC;
+pub use lost_digits::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;

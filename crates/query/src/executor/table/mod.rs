@@ -26,7 +26,7 @@ use super::{host::unexpected, session::Session};
 use crate::{
     Result,
     error::passed_on,
-    protocol::{Call, Narrowed, Reply, ScanInfo, ScanRequest, TableInfo, TableKind, TableRef},
+    protocol::{Averages, Call, Narrowed, Reply, ScanInfo, ScanRequest, TableInfo, TableKind, TableRef},
 };
 
 /// A table that the host has opened.
@@ -65,6 +65,10 @@ impl Table {
 
     pub(super) const fn labels(&self) -> Option<&LogicalPlan> {
         self.labels.as_ref()
+    }
+
+    pub(super) const fn averages(&self) -> &Averages {
+        &self.info.averages
     }
 
     pub(super) fn is_view(&self) -> bool {

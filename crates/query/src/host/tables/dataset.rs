@@ -12,7 +12,7 @@ use super::{Source, Table, Take};
 use crate::{
     Result,
     host::session::Session,
-    protocol::{Part, ScanRequest, ScanSize},
+    protocol::{Averages, Part, ScanRequest, ScanSize},
 };
 
 /// A training set.
@@ -49,6 +49,15 @@ impl DatasetTable {
 impl Table for DatasetTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
+    }
+
+    fn averages(&self) -> Averages {
+        let (catalog, draft) = (&self.session.catalog, &self.dataset.draft);
+        let name = VersionedName { name: draft.service.clone(), version: Some(draft.service_version) };
+        catalog
+            .service(&draft.project, &name)
+            .map(|service| super::averages_of(&self.session, service))
+            .unwrap_or_default()
     }
 
     fn input(&self) -> Option<QueryInput> {

@@ -12,7 +12,7 @@ use crate::{
     Result, expression,
     host::session::Session,
     once::Once,
-    protocol::{Part, Qualified, ScanRequest, ScanSize, TableKind, required},
+    protocol::{Averages, Part, Qualified, ScanRequest, ScanSize, TableKind, required},
 };
 
 /// Labels with their features.
@@ -57,6 +57,10 @@ impl Table for JoinedLabels {
 
     fn kind(&self) -> TableKind {
         TableKind::Joined(labels_at_once(&self.service))
+    }
+
+    fn averages(&self) -> Averages {
+        super::averages_of(&self.session, &self.service.service)
     }
 
     fn input(&self) -> Option<QueryInput> {

@@ -17,14 +17,16 @@ use dataset::DatasetTable;
 use joined_labels::JoinedLabels;
 use lineate_node::sql::{self, QueryInput, SYSTEM, SchemaInfo};
 use lineate_segment::{merge::MarkedRows, segment::ReadCounts};
-use lineate_types::{Name, VersionedName};
+use lineate_types::{Name, ServiceDefinition, VersionedName};
 use table_name::{Shows, TableName};
 pub(super) use view::ViewTable;
 
 use super::session::Session;
 use crate::{
     Error, Result,
-    protocol::{Part, Purpose, Qualified, ScanRequest, ScanSize, Segments, TableKind, TableRef, required},
+    protocol::{
+        Averages, Part, Purpose, Qualified, ScanRequest, ScanSize, Segments, TableKind, TableRef, required,
+    },
 };
 
 /// Takes rows. It fails if nothing reads them any more.
@@ -46,6 +48,11 @@ pub(crate) trait Table {
 
     fn kind(&self) -> TableKind {
         TableKind::Other
+    }
+
+    /// Only a table with the features of a service has any.
+    fn averages(&self) -> Averages {
+        Averages::new()
     }
 
     /// What it reads, for the lineage of the result. `None` if it is about the store.
@@ -192,6 +199,11 @@ fn open_stored(session: &Arc<Session>, table: &Qualified) -> Result<Box<dyn Tabl
         }
         Err(unknown) => Err(unknown),
     }
+}
+
+/// The averages that a service returns. A column of labels can have the name of a hidden one.
+fn averages_of(session: &Session, service: &ServiceDefinition) -> Averages {
+    session.catalog.averages_of_decimals(service.features.iter().filter(|feature| !feature.is_hidden()))
 }
 
 /// The name of a training set or a service.

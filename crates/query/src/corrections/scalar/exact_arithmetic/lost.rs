@@ -2,7 +2,7 @@
 //!
 //! It takes what [`super::correct`] has left. A value that was followed is no double there.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use arrow::datatypes::DataType;
 use datafusion::{
@@ -11,12 +11,12 @@ use datafusion::{
         tree_node::{TreeNode, TreeNodeRecursion},
     },
     logical_expr::{
-        Cast, Distinct, Expr, ExprSchemable, LogicalPlan, TryCast,
+        Cast, Distinct, Expr, ExprSchemable, LogicalPlan, TableScan, TryCast,
         expr::{InSubquery, SetComparison},
         utils::merge_schema,
     },
 };
-use lineate_state::catalog::INEXACT_ARITHMETIC;
+use lineate_state::catalog::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
 
 use super::{
     formula::Formula,
@@ -32,14 +32,33 @@ const COMPUTING: &str = "sum avg median power rounded_quotient rounded_product";
 const PASSING: &str = "min max first_value last_value nth_value lag lead array_agg abs nvl2 widen make_array array_element \
                        array_min array_max round floor ceil trunc";
 
+/// Finds the columns of a table that are averages of decimals, each with whether it is the double nearest to the exact average.
+pub(crate) type AveragesOf = fn(&TableScan) -> BTreeMap<String, bool>;
+
+/// Why a number is a double.
+#[derive(Clone)]
+enum Cause {
+    /// A number that is written with a point.
+    Written(String),
+    /// The `avg` of a window or a pool.
+    Average,
+}
+
+impl Cause {
+    /// The one to name. While an average is in a number, casting a written number cures nothing.
+    fn of_both(first: Option<Self>, second: Option<Self>) -> Option<Self> {
+        if matches!(second, Some(Self::Average)) { second } else { first.or(second) }
+    }
+}
+
 /// What a number is made of, if no float of a table, a function or a written cast is among that.
 #[derive(Clone, Default)]
 struct Origin {
     has_decimal: bool,
-    /// One of its written doubles.
-    written: Option<String>,
-    /// A written double that is in its arithmetic, which therefore rounds.
-    computed_with: Option<String>,
+    /// One of its doubles.
+    double: Option<Cause>,
+    /// A double that is in its arithmetic, which therefore rounds.
+    computed_with: Option<Cause>,
     /// The most places of the exact number that it stands for, unless it is computed.
     places: usize,
 }
@@ -50,8 +69,8 @@ impl Origin {
             let next = next?;
             Some(Self {
                 has_decimal: all.has_decimal || next.has_decimal,
-                written: all.written.or(next.written),
-                computed_with: all.computed_with.or(next.computed_with),
+                double: Cause::of_both(all.double, next.double),
+                computed_with: Cause::of_both(all.computed_with, next.computed_with),
                 places: all.places.max(next.places),
             })
         })
@@ -62,8 +81,14 @@ impl Origin {
         is_exact(number).then(|| Self { has_decimal: number.is_decimal(), places, ..Self::default() })
     }
 
+    fn of_average(is_nearest: bool) -> Self {
+        let nearest =
+            Self { has_decimal: true, double: Some(Cause::Average), computed_with: None, places: usize::MAX };
+        if is_nearest { nearest } else { nearest.computed() }
+    }
+
     fn computed(self) -> Self {
-        Self { computed_with: self.computed_with.or_else(|| self.written.clone()), ..self }
+        Self { computed_with: Cause::of_both(self.computed_with, self.double.clone()), ..self }
     }
 }
 
@@ -73,13 +98,19 @@ type Columns = HashMap<Column, Origin>;
 /// Visits each part once.
 #[derive(Default)]
 struct Search {
-    /// The number that the warning names.
-    found: Option<String>,
+    /// What the warning names.
+    found: Option<Cause>,
+    /// `None` for an expression, which reads no tables.
+    averages_of: Option<AveragesOf>,
 }
 
 /// The warning for a plan whose types are chosen. If its result is stored, nothing can tell later what a float was made of.
-pub(in crate::corrections) fn in_plan(plan: &LogicalPlan, is_stored: bool) -> Option<String> {
-    let mut search = Search::default();
+pub(in crate::corrections) fn in_plan(
+    plan: &LogicalPlan,
+    is_stored: bool,
+    averages_of: AveragesOf,
+) -> Option<String> {
+    let mut search = Search { found: None, averages_of: Some(averages_of) };
     let results = search.columns(plan, &Columns::new());
     if is_stored {
         results.into_iter().for_each(|result| search.decides(&[result]));
@@ -96,7 +127,7 @@ pub(in crate::corrections) fn in_expression(expression: &Expr, schema: &DFSchema
 
 impl Search {
     fn warning(self) -> Option<String> {
-        let number = self.found?;
+        let Cause::Written(number) = self.found? else { return Some(INEXACT_AVERAGE.to_owned()) };
         let digits = Digits::of_text(&number);
         let (precision, scale) = (digits.count(), digits.places);
         Some(format!(
@@ -142,6 +173,11 @@ impl Search {
             (0..count).map(|at| Origin::of_all(rows.iter().map(|row| row.get(at)?.clone()))).collect()
         };
         let origins = match plan {
+            LogicalPlan::TableScan(scan) => {
+                let averages = self.averages_of.map(|averages_of| averages_of(scan)).unwrap_or_default();
+                let fields = plan.schema().fields().iter();
+                fields.map(|field| averages.get(field.name()).copied().map(Origin::of_average)).collect()
+            }
             LogicalPlan::Projection(_) => computed,
             LogicalPlan::Window(_) => [of_inputs.concat(), computed].concat(),
             LogicalPlan::Aggregate(groups) => {
@@ -173,7 +209,7 @@ impl Search {
         });
         let written = |number: String| {
             let places = Digits::of_text(&number).places;
-            Some(Origin { written: Some(number), places, ..Origin::default() })
+            Some(Origin { double: Some(Cause::Written(number)), places, ..Origin::default() })
         };
         let of_call = |name: &str, arguments: usize| {
             let is_in = |list: &str| list.split_whitespace().any(|listed| listed == name);
@@ -237,7 +273,7 @@ impl Search {
                     // It is the nearest double, so only further arithmetic rounds.
                     (_, Some((formula, _))) => Some(Origin {
                         has_decimal: operands.iter().flatten().any(|input| input.has_decimal),
-                        written: formula.written_number(),
+                        double: formula.written_number().map(Cause::Written),
                         computed_with: None,
                         places: formula.rounded_places().unwrap_or(usize::MAX),
                     }),
