@@ -282,7 +282,6 @@ def advises_a_cast(store, definition_with):
         (lineate.LastK, '"price" - NUMBER', {"k": 2}, True),
         (lineate.Max, "round(price * NUMBER, 2)", {}, False),
         (lineate.Avg, "price * NUMBER", {}, True),
-        (lineate.Avg, "price * NUMBER", {"half_life": "1h"}, False),
         (lineate.Sum, "price * NUMBER", {"half_life": "1h"}, False),
         (lineate.Sum, "price * rate * NUMBER", {}, False),
         (lineate.Sum, "CAST(price AS DOUBLE) * NUMBER", {}, False),

@@ -40,9 +40,7 @@ impl Catalog {
             let (view, name) = (self.view_by_id(feature.view)?, feature.feature.as_str());
             let is_average_of_window = view.aggregate(name).is_some_and(|aggregate| {
                 let has_decimals = aggregate.value.as_ref().is_some_and(|value| is_decimal(&value.data_type));
-                has_decimals
-                    && aggregate.function.as_str() == "avg"
-                    && aggregate.function.half_life().is_none()
+                has_decimals && aggregate.function.as_str() == "avg"
             });
             let is_nearest = match feature.pooling {
                 Some(Pooling::Sum | Pooling::Avg) if is_average_of_window => false,
