@@ -402,6 +402,15 @@ def test_a_query_warns_if_it_rounds_an_average_of_decimals(store, table, stateme
     assert ["an `avg` of decimals is a float" in str(one.message) for one in caught] == [True] * is_warned
 
 
+def test_a_label_with_the_name_of_a_hidden_average_is_a_plain_float(store):
+    paid = lineate.Aggregates("veiled", ITEM, events=SALES, features={"mean": lineate.Avg("price", over="7d")})
+    service = lineate.Service("veils", [paid.use(hidden=True)], on_demand={"is_dear": "veiled__mean_7d > 10"})
+    store.apply(paid, service, quiet=True)
+    labels = "SELECT id, event_timestamp, ratio AS veiled__mean_7d FROM items WHERE id = 26"
+    with warnings.catch_warnings(action="error", category=lineate.DataWarning):
+        assert ids(store, f"SELECT round(veiled__mean_7d, 1) FROM training_set(({labels}), 'veils')") == [0.3]
+
+
 def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):
     totals = {"spent": lineate.Sum("price", over="all"), "times": lineate.Count("price", over="all")}
     paid = lineate.Aggregates("totals", ITEM, events=SALES, features=totals)
@@ -440,6 +449,8 @@ def test_a_float_that_is_too_long_to_follow_gets_the_warning(store):
 def test_a_quotient_with_a_length_keeps_its_fraction_or_warns(store):
     with pytest.warns(lineate.DataWarning, match="drops the fraction"):
         assert ids(store, "SELECT 3 / n FROM (SELECT cardinality([1, 2]) AS n)") == [1]
+    with pytest.warns(lineate.DataWarning, match="drops the fraction"):
+        store.sql("SELECT * FROM profile((SELECT 3 / n AS share FROM (SELECT cardinality([1, 2]) AS n)))").to_arrow()
     assert ids(store, "SELECT 3 / cardinality([1, 2])") == [Decimal("1.5")]
     assert ids(store, "SELECT 3.0 / cardinality([1, 2])") == [1.5]
 

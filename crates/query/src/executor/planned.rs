@@ -186,14 +186,13 @@ impl Planned {
     /// What the author of an ad hoc query should know. These are only the warnings of results that are probably wrong.
     pub(super) fn ad_hoc_warnings(&self) -> Result<Vec<String>> {
         let rules = Rules::of(self.session.revision);
-        let (mut plans, mut lost_digits) = (vec![self.plan.clone()], None);
-        while lost_digits.is_none()
-            && let Some(plan) = plans.pop()
-        {
-            lost_digits = warnings::of_lost_digits(&plan, rules, false, averages_of)?;
+        let (mut plans, mut lost_digits, mut divided_lengths) = (vec![self.plan.clone()], None, None);
+        while let Some(plan) = plans.pop() {
+            lost_digits = lost_digits.or(warnings::of_lost_digits(&plan, rules, false, averages_of)?);
+            divided_lengths = divided_lengths.or(warnings::of_divided_lengths(&plan, rules)?);
             plans.extend(queries_in_arguments(&plan)?);
         }
-        Ok(lost_digits.into_iter().chain(warnings::of_divided_lengths(&self.plan, rules)?).collect())
+        Ok(lost_digits.into_iter().chain(divided_lengths).collect())
     }
 
     /// See [`super::copied_columns::origins`].
