@@ -15,7 +15,7 @@ import lineate
 import pytest
 import shop
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import Locator, Page, expect, sync_playwright
 from program import DEADLINE_S, Lineate, _started, binary, environment, serving
 from shop import HOSTILE, ask
 
@@ -55,12 +55,26 @@ def world(tmp_path_factory):
         )
 
 
+def settling(action):
+    """Lets an action wait for the whole page. Playwright ends a click when the next page only begins to arrive."""
+
+    def act_and_settle(target, *arguments, **options):
+        result = action(target, *arguments, **options)
+        settled(target if isinstance(target, Page) else target.page)
+        return result
+
+    return act_and_settle
+
+
 @pytest.fixture(scope="module")
 def browser():
+    """Chromium. After `goto`, and after `click` or `press` on an element, the page is complete."""
     found = [path for path in map(shutil.which, BROWSERS) if path]
     if not found:
         pytest.skip("skip[no-chromium]: the console was not opened in a browser")
-    with sync_playwright() as playwright:
+    with sync_playwright() as playwright, pytest.MonkeyPatch.context() as patch:
+        for owner, action in [(Page, "goto"), (Locator, "click"), (Locator, "press")]:
+            patch.setattr(owner, action, settling(getattr(owner, action)))
         yield playwright.chromium.launch(executable_path=found[0])
 
 
@@ -292,7 +306,7 @@ def test_every_page_passes_axe_and_fits_its_screen(visit, world, scheme, width):
     page = visit(color_scheme=scheme, viewport={"width": width, "height": 900})
 
     def check(name):
-        expect(settled(page).locator("input[type=search]")).to_be_visible()
+        expect(page.locator("input[type=search]")).to_be_visible()
         assert page.evaluate("document.documentElement.scrollWidth") <= width, name
         violations = Axe().run(page).response["violations"]
         assert [(one["id"], one["nodes"][0]["html"], one["nodes"][0]["failureSummary"]) for one in violations] == [], (
@@ -324,7 +338,7 @@ def test_reader_of_one_project_sees_no_other_and_changes_nothing(visit, world):
     page = visit(caller="ann")
     for path in [*PAGES, "search", "search?q=velocity", "search?project=payroll&kind=view"]:
         assert page.goto(path or "./").status == 200, path
-        assert not re.search("salaries|raises|>payroll<", settled(page).locator("main").inner_html()), path
+        assert not re.search("salaries|raises|>payroll<", page.locator("main").inner_html()), path
         expect(page.get_by_role("button", name=re.compile("Approve|Promote"))).to_have_count(0)
     for path in ["node?name=view:payroll/salaries", "feature?view=view:payroll/salaries&name=amount"]:
         assert page.goto(path).status == 403

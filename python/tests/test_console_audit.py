@@ -21,7 +21,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Locator, Page, expect
 from program import Lineate, serving
 from shop import HOSTILE, Answer, ask
-from test_console import both_ways, card, row, settled
+from test_console import both_ways, card, row
 
 browser, visit = test_console.browser, test_console.visit
 Visit = Callable[..., Page]
@@ -281,7 +281,7 @@ def test_mistake_is_never_an_empty_list(world: SimpleNamespace) -> None:
 @pytest.mark.parametrize("width", [1360, 375])
 def test_pages_are_accessible_and_fit(visit: Visit, width: int) -> None:
     for path in ("predictions", "predictions?project=credit", "audit"):
-        page = settled(visit(path, viewport={"width": width, "height": 900}))
+        page = visit(path, viewport={"width": width, "height": 900})
         found = Axe().run(page)
         assert found.violations_count == 0, found.generate_report()
         assert page.evaluate("document.documentElement.scrollWidth") <= width, path

@@ -18,7 +18,7 @@ import pytest
 import test_console
 from playwright.sync_api import Page, expect
 from program import Lineate, serving
-from test_console import card, figure, row, search, settled
+from test_console import card, figure, row, search
 
 pytestmark = pytest.mark.long
 browser, visit = test_console.browser, test_console.visit
@@ -127,7 +127,7 @@ def test_tables_stay_in_their_cards_and_graphs_open_whole(visit: Visit) -> None:
     page, faults = visit(viewport=SCREEN), {}
 
     def check(name: str) -> None:
-        if cut_off := settled(page).evaluate(CUT_OFF):
+        if cut_off := page.evaluate(CUT_OFF):
             faults[name] = set(cut_off)
         if directory := os.environ.get("CONSOLE_SCREENSHOTS"):
             page.screenshot(path=Path(directory, re.sub(r"\W+", "-", name) + ".png"), full_page=True)

@@ -17,7 +17,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Page, expect
 from program import Lineate, serving
 from shop import HOSTILE, ask
-from test_console import card, figure, row, settled
+from test_console import card, figure, row
 
 browser, visit = test_console.browser, test_console.visit
 Visit = Callable[..., Page]
@@ -108,7 +108,7 @@ def test_hostile_columns_slices_reasons_and_rules_stay_text(visit: Visit) -> Non
     expect(row(card(page, "Monitor"), HOSTILE).locator(".gauge")).to_have_count(watched_shop.EARLIER_WINDOWS)
     for path in PAGES:
         page.goto(path or "./")
-        expect(settled(page).locator("main img, main script")).to_have_count(0)
+        expect(page.locator("main img, main script")).to_have_count(0)
     page.goto("node?name=view:sales")
     expect(row(card(page, "Rules"), "placed")).to_contain_text("<script>alert(3)</script>")
 
@@ -119,7 +119,7 @@ def test_reader_of_one_project_sees_no_check_of_another(visit: Visit) -> None:
     page = visit(caller="ann")
     for path in PAGES:
         assert page.goto(path or "./").status == 200, path
-        assert not re.search("underpaid|payroll", settled(page).locator("main").inner_html()), path
+        assert not re.search("underpaid|payroll", page.locator("main").inner_html()), path
     for path in ["checks?project=payroll", "check?project=payroll&name=underpaid"]:
         assert page.goto(path).status == 403, path
     assert [page.goto(path).status for path in ["check?project=shop&name=none", "check"]] == [404, 400]
@@ -130,7 +130,7 @@ def test_pages_pass_axe_and_fit_their_screen(visit: Visit, scheme: str, width: i
     page = visit(color_scheme=scheme, viewport={"width": width, "height": 900})
     for path in PAGES:
         page.goto(path or "./")
-        assert settled(page).evaluate("document.documentElement.scrollWidth") <= width, path
+        assert page.evaluate("document.documentElement.scrollWidth") <= width, path
         violations = Axe().run(page).response["violations"]
         assert [(one["id"], one["nodes"][0]["html"]) for one in violations] == [], path
 
@@ -153,7 +153,7 @@ def test_every_link_leads_a_reader_to_a_page(visit: Visit) -> None:
     page, addresses = visit(caller="ann"), set()
     for path in PAGES:
         page.goto(path or "./")
-        addresses |= {link.get_attribute("href") for link in settled(page).locator("main a[href]").all()}
+        addresses |= {link.get_attribute("href") for link in page.locator("main a[href]").all()}
     assert [address for address in sorted(addresses) if page.goto(address).status != 200] == []
 
 

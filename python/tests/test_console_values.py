@@ -15,7 +15,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from program import Lineate, serving
 from shop import HOSTILE, ask
-from test_console import both_ways, card, row, settled
+from test_console import both_ways, card, row
 
 browser, visit = test_console.browser, test_console.visit
 TODAY = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
@@ -103,7 +103,7 @@ def reads(world):
 
 
 def test_sample_is_only_read_on_a_click_and_is_recorded(visit, world):
-    page = settled(visit("node?name=view:shop/sales", caller="ann"))
+    page = visit("node?name=view:shop/sales", caller="ann")
     sample = card(page, SAMPLE)
     assert [read for read in reads(world) if "sales" in read] == []
     sample.get_by_role("button", name="Show sample rows").click()
@@ -153,7 +153,7 @@ def test_outputs_are_drawn_for_each_window_of_the_live_version(visit, world, scr
 
 
 def test_classes_of_a_backtest_lists_and_no_outputs_are_shown(visit):
-    page = settled(visit("node?name=model:shop/kind"))
+    page = visit("node?name=model:shop/kind")
     charts = card(page, OUTPUTS).locator(".chart")
     expect(charts.locator(".name")).to_have_text(["share of “a”", f"share of “{HOSTILE}”"])
     assert [line[1:] for line in table_of(charts.first)] == [["4", "0.75"], ["2", "0.5"]]
