@@ -462,6 +462,8 @@ def test_an_idle_mirror_renews_its_rows(lake):
 
 def live_and_trained(view, keys, change):
     """What a lookup returns before a change of the source's settings, and then a training set for that time."""
+    # `as_of` stays behind the clock while a check's result is written. A lookup with `at` waits for its time.
+    view.store.get(view.name, {"id": keys}, at=dt.datetime.now(dt.UTC))
     answer = view.store.get(view.name, {"id": keys})
     view.source |= change
     view.define(N)
@@ -536,3 +538,44 @@ def test_earlier_labels_keep_the_dropped_rows_of_a_source_that_becomes_a_mirror(
         lake.store.pause_source("promoted")
         assert live_and_trained(view, [2], {"changes": "mirror"}) == ([20], [20])
         assert view.values("n", [1, 2]) == [10, None]
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "changes"),
+    [
+        ("overtaken", {}, "mirror"),
+        ("overtaken_with_where", {"where": {"plan": "pro"}}, "mirror"),
+        ("overtaken_by_default", {"where": {"plan": "pro"}}, None),
+    ],
+)
+def test_the_end_of_append_does_not_count_from_an_update_that_waits(lake, name, before, changes):
+    lake.write(name, rows({1: 10, 2: 20}, plan=["pro", "pro"]).drop_columns(["at"]))
+    with lake.follow(name, source=before | {"changes": "append"}, **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        lake.table(name).delete("id = 2")
+        view.wait()
+        lake.store.pause_source(name)
+        lake.table(name).update({"n": "11"}, predicate="id = 1")
+        assert live_and_trained(view, [2], {"changes": changes}) == ([20], [20])
+        assert view.values("n", [1, 2]) == [11, None]
+
+        # Only the first comparison skips versions.
+        lake.store.pause_source(name)
+        lake.table(name).update({"n": "12"}, predicate="id = 1")
+        assert live_and_trained(view, [1], {"every": "2h"}) == ([11], [12])
+
+
+def test_earlier_labels_keep_the_rows_that_outlived_a_gap_until_the_source_becomes_a_mirror(lake):
+    lake.write("outlived", rows({1: 10, 2: 20}).drop_columns(["at"]))
+    with lake.follow("outlived", **{"from": {"at": "__timestamp"}}) as view:
+        view.wait()
+        with view.paused():
+            shutil.rmtree(lake.directory / "outlived")
+            lake.write("outlived", rows({1: 10}).drop_columns(["at"]))
+        view.error("stopped")
+        assert "unless you set `changes: mirror`" in view.accept_gap()
+        view.wait()
+        lake.store.pause_source("outlived")
+        lake.table("outlived").update({"n": "11"}, predicate="id = 1")
+        assert live_and_trained(view, [2], {"changes": "mirror"}) == ([20], [20])
+        assert view.values("n", [1, 2]) == [11, None]

@@ -45,13 +45,13 @@ struct Round<'a> {
 pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Failure> {
     let table = Table::of(request)?;
     let mut position = tables::stored::<TablePosition>(request)?.unwrap_or_default();
-    position.assume_conditions(conditions_checksum(request));
+    position.resume_with(request);
     // A snapshot with the schema at the position.
     let mut reached: Option<SnapshotRef> = None;
     loop {
         let began = sink.now();
         let latest = table.latest()?;
-        let has_new_conditions = position.has_other_conditions(request);
+        let has_new_settings = position.has_other_settings(request);
         if let Some(what) = replacement(&position, &table, &latest)? {
             if !is_mirror(request) {
                 return Err(Failure::Stop(format!(
@@ -66,7 +66,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let has_max_drift = request.source.max_drift.is_some();
         // Only a whole reading is excused for what new conditions do, so it also takes in a single new version.
         let new_versions = position.version.map_or(0, |last| latest.version().saturating_sub(last));
-        position.reread |= has_max_drift && (new_versions > 1 || (new_versions == 1 && has_new_conditions));
+        position.reread |= has_max_drift && (new_versions > 1 || (new_versions == 1 && has_new_settings));
         let skips_versions = has_max_drift && position.reread;
         if let Some(last) = position.version.filter(|last| *last < latest.version() && !skips_versions) {
             round.review_hidden_rows(&mut position, sink)?;
@@ -74,16 +74,16 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         }
         round.search_again(&mut position, sink)?;
         if position.version.is_none() || position.reread {
-            // New conditions count from now. The time of the version would take keys away from earlier labels.
-            let time_ms = if has_new_conditions {
+            // New settings count from now. The time of the version would take keys away from earlier labels.
+            let time_ms = if has_new_settings {
                 began.0 / 1_000
             } else {
                 latest.get_timestamp(&table.engine).map_err(outage)?
             };
             round.read_snapshot(&latest, time_ms, RowHistory::Unknown, &mut position, sink)?;
         }
-        let has_new_settings = position.compared.is_none() || position.has_other_conditions(request);
-        if (is_mirror(request) && has_new_settings)
+        let is_uncompared = position.compared.is_none() || position.has_other_settings(request);
+        if (is_mirror(request) && is_uncompared)
             || (is_mirror(request) && sink.is_renewal_due(position.compared.map(TimestampUs))?)
             || (is_mirror(request) && sink.last_release()?.map(|time| time.0) > position.compared)
             || (deletes_absent_rows(request) && sink.has_expired_rows(began)?)
@@ -165,6 +165,7 @@ impl<'a> Round<'a> {
         if deletes_absent_rows(self.request) {
             position.hiding = None;
             position.moved = None;
+            position.has_dropped_rows = false;
         }
         position.surveyed = position.time;
         position.conditions = Some(conditions_checksum(self.request));
@@ -354,10 +355,10 @@ impl<'a> Round<'a> {
                 self.note_moved_events(&pending, version, position, sink)?;
             }
             if pending.is_compared(&changes) {
-                // A comparison applies new conditions to all keys, so it must not have the time of this version. But a source that keeps
+                // A comparison applies new settings to all keys, so it must not have the time of this version. But a source that keeps
                 // dropped rows must see every version.
                 let skips_version =
-                    position.has_other_conditions(self.request) && !ignores_deletions(self.request);
+                    position.has_other_settings(self.request) && !ignores_deletions(self.request);
                 let snapshot = if skips_version { None } else { self.readable_at(version, sink)? };
                 let Some(snapshot) = snapshot else {
                     position.reread = true;

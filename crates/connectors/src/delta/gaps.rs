@@ -61,6 +61,7 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
         let description = format!(
             "{source} {what}, and is read from its start; changes of the old table after version {last} are lost; {of_absent}"
         );
+        position.has_dropped_rows |= !deletes_absent_rows(request);
         let start = TablePosition { reread: !has_no_identity, ..position.next_pass() };
         return Ok(Some(Gap { position: start.to_position(), description }));
     }
@@ -88,6 +89,8 @@ pub(crate) fn skip_gap(request: &Request) -> Result<Option<Gap>, Failure> {
         position.hiding.take().map(|_| "keys whose latest rows were deleted stay absent".to_owned());
     let of_moved = position.moved.take().map(|_| "the old rows of moved events stay".to_owned());
     position.reread |= lost.last().is_some() && !has_no_identity;
+    let misses_deletions = lost.last().is_some() || (changed.last().is_some() && has_no_identity);
+    position.has_dropped_rows |= misses_deletions && !deletes_absent_rows(request);
     (position.lost, position.changed) =
         (position.lost.max(lost.last()), position.changed.max(changed.last()));
     let description = [of_lost, of_changed, of_hidden, of_moved]

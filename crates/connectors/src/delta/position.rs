@@ -4,7 +4,10 @@ use lineate_sources::reader::{Position, Request};
 use lineate_types::TimestampUs;
 use serde::{Deserialize, Serialize};
 
-use super::log;
+use super::{
+    gaps::{deletes_absent_rows, ignores_deletions, is_mirror},
+    log,
+};
 use crate::tables;
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +47,9 @@ pub(super) struct TablePosition {
     /// The [`conditions_checksum`] when the whole table was last read. Before 0.19, only mirrors with conditions stored it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) conditions: Option<u32>,
+    /// Whether the view may have rows that the table has dropped, because of `changes: append` or an accepted gap.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_dropped_rows: bool,
     /// Whether all versions since the first snapshot only added rows. Then the view has the created times that the table states.
     /// The node reads this field, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -63,25 +69,30 @@ impl TablePosition {
         TimestampUs(time)
     }
 
-    /// Whether the source has read rows before, but not yet the whole table under its present `where` and `deleted`.
-    pub(super) fn has_other_conditions(&self, request: &Request) -> bool {
-        self.time.is_some() && self.conditions != Some(conditions_checksum(request))
+    /// Whether a comparison would also change rows that were read before, because `where`, `deleted` or `changes` are different now.
+    pub(super) fn has_other_settings(&self, request: &Request) -> bool {
+        let has_other_conditions = self.conditions != Some(conditions_checksum(request));
+        self.time.is_some()
+            && (has_other_conditions || (self.has_dropped_rows && deletes_absent_rows(request)))
     }
 
-    /// Completes a position without `conditions`. A mirror had none then. Any other source is taken to have had the `present` ones, since
-    /// a change would make it skip versions.
-    pub(super) fn assume_conditions(&mut self, present: u32) {
-        self.conditions.get_or_insert(if self.compared.is_some() {
-            checksum_of(Vec::new())
-        } else {
-            present
-        });
+    /// Notes the settings with which the source goes on reading.
+    pub(super) fn resume_with(&mut self, request: &Request) {
+        self.assume_conditions(conditions_checksum(request), is_mirror(request));
+        self.has_dropped_rows |= ignores_deletions(request);
+    }
+
+    /// Completes a position without `conditions`. A source that was or is a mirror is taken to have had none. Any other one is taken to have
+    /// had the `present` ones, since a change would make it skip versions.
+    fn assume_conditions(&mut self, present: u32, is_mirror_now: bool) {
+        let had_none = self.compared.is_some() || is_mirror_now;
+        self.conditions.get_or_insert(if had_none { checksum_of(Vec::new()) } else { present });
     }
 
     /// The start of a table that has replaced this one.
     pub(super) fn next_pass(&self) -> Self {
-        let pass = self.pass.saturating_add(1);
-        Self { pass, time: self.time, conditions: self.conditions, ..Self::default() }
+        let Self { time, conditions, has_dropped_rows, .. } = *self;
+        Self { pass: self.pass.saturating_add(1), time, conditions, has_dropped_rows, ..Self::default() }
     }
 
     pub(super) fn to_position(&self) -> Position {
@@ -112,14 +123,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_mirror_is_known_to_have_had_no_conditions() {
-        for (stored, expected) in [
-            (r#"{"table":"","pass":0}"#, 7),
-            (r#"{"table":"","pass":0,"compared":5}"#, log::checksum(b"[]")),
-            (r#"{"table":"","pass":0,"conditions":6}"#, 6),
+    fn only_a_mirror_is_taken_to_have_had_no_conditions() {
+        for (stored, is_mirror_now, expected) in [
+            (r#"{"table":"","pass":0}"#, false, 7),
+            (r#"{"table":"","pass":0}"#, true, log::checksum(b"[]")),
+            (r#"{"table":"","pass":0,"compared":5}"#, false, log::checksum(b"[]")),
+            (r#"{"table":"","pass":0,"conditions":6}"#, true, 6),
         ] {
             let mut position: TablePosition = serde_json::from_str(stored).expect("is a position");
-            position.assume_conditions(7);
+            position.assume_conditions(7, is_mirror_now);
             assert_eq!(position.conditions, Some(expected), "{stored}");
         }
     }
@@ -149,10 +161,11 @@ mod tests {
                     surveyed: Some(4),
                     compared: Some(5),
                     conditions: Some(6),
+                    has_dropped_rows: true,
                     only_appends: true,
                     ..TablePosition::default()
                 },
-                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"hiding":[1,2],"surveyed":4,"compared":5,"conditions":6,"only_appends":true}"#,
+                r#"{"table":"","pass":0,"version":null,"time":null,"unsearched":[2,3],"hiding":[1,2],"surveyed":4,"compared":5,"conditions":6,"has_dropped_rows":true,"only_appends":true}"#,
             ),
         ] {
             assert_eq!(position.to_position().state, golden);
