@@ -334,6 +334,7 @@ def warnings_about_averages(store, service):
         ("price", "sales__price > MEAN", False),
         ("price", "MEAN >= 9.995", False),
         ("price", "floor(MEAN)", False),
+        ("price", "CAST(round(MEAN) AS DECIMAL(12, 2))", False),
         ("price", "sales__price / MEAN", False),
         ("price", "round(MEAN * sales__rate, 2)", False),
         ("price", "round(CAST(MEAN AS DOUBLE), 2)", False),
@@ -353,6 +354,7 @@ def test_apply_warns_if_a_feature_rounds_an_average_of_decimals(store, value, ex
         ("items.discount", "avg", "round(others__discount, 2)", True),
         ("items.discount", "sum", "round(others__discount, 1)", False),
         ("items.ratio", "avg", "round(others__ratio, 2)", False),
+        ("tariffs.prices", "avg", "round(others__prices[1], 2)", True),
         ("paid.mean_7d", "max", "round(others__mean_7d, 2)", True),
         ("paid.mean_7d", "max", "others__mean_7d > 0.3", False),
         ("paid.mean_7d", "sum", "others__mean_7d > 0.3", True),
@@ -362,6 +364,7 @@ def test_apply_warns_if_a_feature_rounds_an_average_of_decimals(store, value, ex
 def test_an_average_of_decimals_is_followed_through_a_list_of_keys(store, feature, pool, expression, is_warned):
     views = {
         "items": lineate.View("items", ITEM, TYPES),
+        "tariffs": lineate.View("tariffs", ITEM, {"prices": "list<decimal(12,2)>"}),
         "paid": lineate.Aggregates("paid", ITEM, events=SALES, features={"mean": lineate.Avg("price", over="7d")}),
     }
     baskets = lineate.View("baskets", ITEM, {"members": "list<int64>"})
@@ -391,6 +394,14 @@ def bills(store):
         ("SELECT id FROM items WHERE discount > (SELECT 3 * min(mean__price_7d) FROM TABLE)", True),
         ("SELECT round(1.19 * mean__price_7d, 2) FROM TABLE", True),
         ("SELECT * FROM profile((SELECT round(mean__price_7d, 2) AS rounded FROM TABLE))", True),
+        ("SELECT round(mean__price_7d, 2) FROM TABLE GROUP BY ROLLUP(id, mean__price_7d)", True),
+        ("SELECT round(max(mean__price_7d), 2) FROM TABLE GROUP BY ROLLUP(id)", True),
+        ("SELECT round(any_value(mean__price_7d), 2) FROM TABLE GROUP BY id", True),
+        ("SELECT round(item, 2) FROM (SELECT id, unnest([mean__price_7d]) AS item FROM TABLE)", True),
+        ("SELECT round(array_sort(array_agg(mean__price_7d), 'DESC')[1], 2) FROM TABLE", True),
+        ("SELECT round(mean__rate_7d, 2) FROM TABLE GROUP BY ROLLUP(mean__price_7d, mean__rate_7d)", False),
+        ("SELECT round(item, 2) FROM (SELECT mean__price_7d, unnest([mean__rate_7d]) AS item FROM TABLE)", False),
+        ("SELECT CAST(round(mean__price_7d) AS DECIMAL(12, 2)) FROM TABLE", False),
         ("SELECT * FROM TABLE WHERE mean__price_7d > 9.995", False),
         ("SELECT round(CAST(mean__price_7d AS DOUBLE), 2) FROM TABLE", False),
         ("SELECT round(mean__rate_7d, 2), mean__price_7d / 2 FROM TABLE", False),
@@ -409,6 +420,29 @@ def test_a_label_with_the_name_of_a_hidden_average_is_a_plain_float(store):
     labels = "SELECT id, event_timestamp, ratio AS veiled__mean_7d FROM items WHERE id = 26"
     with warnings.catch_warnings(action="error", category=lineate.DataWarning):
         assert ids(store, f"SELECT round(veiled__mean_7d, 1) FROM training_set(({labels}), 'veils')") == [0.3]
+
+
+@pytest.mark.parametrize(
+    ("expression", "is_warned"),
+    [
+        ("array_sum([DECIMAL, DECIMAL]) = 1", True),
+        ("round(list_avg([DECIMAL, DECIMAL]), 2)", True),
+        ("2.5 * array_product([DECIMAL]) > 1", True),
+        ("array_sum([DECIMAL, DECIMAL])", False),
+        ("CAST(array_sum([DECIMAL]) AS DOUBLE) = 1", False),
+        ("round(array_avg([FLOAT]), 2)", False),
+        ("round(array_avg([1, 2, 4]), 2)", False),
+    ],
+)
+def test_a_function_that_makes_floats_of_listed_decimals_gets_a_warning(store, expression, is_warned):
+    def of_columns(prefix):
+        return expression.replace("DECIMAL", f"{prefix}discount").replace("FLOAT", f"{prefix}ratio")
+
+    with warnings.catch_warnings(record=True, action="always", category=lineate.DataWarning) as caught:
+        store.sql(f"SELECT {of_columns('')} AS v FROM items").to_arrow()
+    planned = store.plan(lineate.Service("lists", ["items.*"], on_demand={"shown": of_columns("items__")})).warnings
+    assert ["is done with floats in `array_" in str(one.message) for one in caught] == [True] * is_warned
+    assert sum("is done with floats in `array_" in one for one in planned) == is_warned
 
 
 def test_a_sum_divided_by_a_count_rounds_an_average_exactly(store):

@@ -161,8 +161,11 @@ pub(crate) fn of_lost_digits(
     is_stored: bool,
     averages_of: lost::AveragesOf,
 ) -> EngineResult<Option<String>> {
-    let is_double =
-        |part: &Expr| matches!(part, Expr::Literal(ScalarValue::Float64(_), _)) || is_long_number(part);
+    let is_double = |part: &Expr| {
+        matches!(part, Expr::Literal(ScalarValue::Float64(_), _))
+            || is_long_number(part)
+            || lost::list_function(part).is_some()
+    };
     let mut reads_averages = false;
     written.apply_with_subqueries(|operator| {
         reads_averages |= matches!(operator, LogicalPlan::TableScan(scan) if !averages_of(scan).is_empty());

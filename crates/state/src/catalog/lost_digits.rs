@@ -35,17 +35,17 @@ impl Catalog {
         &self,
         features: impl IntoIterator<Item = &'f ServiceFeature>,
     ) -> BTreeMap<String, bool> {
-        let is_decimal = |data_type: &DataType| matches!(data_type, DataType::Decimal { .. });
         let average = |feature: &ServiceFeature| {
             let (view, name) = (self.view_by_id(feature.view)?, feature.feature.as_str());
             let is_average_of_window = view.aggregate(name).is_some_and(|aggregate| {
-                let has_decimals = aggregate.value.as_ref().is_some_and(|value| is_decimal(&value.data_type));
-                has_decimals && aggregate.function.as_str() == "avg"
+                let is_of_decimals =
+                    aggregate.value.as_ref().is_some_and(|value| has_decimals(&value.data_type));
+                is_of_decimals && aggregate.function.as_str() == "avg"
             });
             let is_nearest = match feature.pooling {
                 Some(Pooling::Sum | Pooling::Avg) if is_average_of_window => false,
                 _ if is_average_of_window => true,
-                Some(Pooling::Avg) if is_decimal(&view.feature(name)?.1.data_type) => true,
+                Some(Pooling::Avg) if has_decimals(&view.feature(name)?.1.data_type) => true,
                 _ => return None,
             };
             Some((feature.column(), is_nearest))
@@ -124,6 +124,14 @@ impl Reviewer<'_> {
 
     fn lost_digits(self, expression: &str, columns: &[(String, DataType)]) -> Option<String> {
         self.engine.warnings(expression, columns).into_iter().find(|warning| is_about_lost_digits(warning))
+    }
+}
+
+/// Whether a type is a decimal, or a list of them.
+fn has_decimals(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => has_decimals(item),
+        _ => matches!(data_type, DataType::Decimal { .. }),
     }
 }
 

@@ -13,7 +13,7 @@ use datafusion::{
     logical_expr::{
         Cast, Distinct, Expr, ExprSchemable, LogicalPlan, TableScan, TryCast,
         expr::{InSubquery, SetComparison},
-        utils::merge_schema,
+        utils::{grouping_set_to_exprlist, merge_schema},
     },
 };
 use lineate_state::catalog::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
@@ -29,8 +29,12 @@ use crate::corrections::scalar::{
 /// The functions and aggregates that have exact results for decimals, and compute new numbers.
 const COMPUTING: &str = "sum avg median power rounded_quotient rounded_product";
 /// Those that return some of their arguments or items.
-const PASSING: &str = "min max first_value last_value nth_value lag lead array_agg abs nvl2 widen make_array array_element \
-                       array_min array_max round floor ceil trunc";
+const PASSING: &str = "min max first_value last_value nth_value any_value lag lead array_agg abs nvl2 widen make_array \
+                       array_element array_any_value array_min array_max array_append array_prepend array_concat array_compact \
+                       array_distinct array_pop_back array_pop_front array_reverse array_slice flatten \
+                       round floor ceil trunc";
+/// Those that compute with the items of a list, and make floats of them first.
+const ON_FLOAT_ITEMS: [&str; 3] = ["array_sum", "array_avg", "array_product"];
 
 /// Finds the columns of a table that are averages of decimals, each with whether it is the double nearest to the exact average.
 pub(crate) type AveragesOf = fn(&TableScan) -> BTreeMap<String, bool>;
@@ -42,12 +46,14 @@ enum Cause {
     Written(String),
     /// The `avg` of a window or a pool.
     Average,
+    /// A function of [`ON_FLOAT_ITEMS`] that was given decimals.
+    ListFunction(&'static str),
 }
 
 impl Cause {
-    /// The one to name. While an average is in a number, casting a written number cures nothing.
+    /// The one to name. While a number has another cause, casting a written number cures nothing.
     fn of_both(first: Option<Self>, second: Option<Self>) -> Option<Self> {
-        if matches!(second, Some(Self::Average)) { second } else { first.or(second) }
+        if matches!(second, Some(Self::Average | Self::ListFunction(_))) { second } else { first.or(second) }
     }
 }
 
@@ -127,7 +133,16 @@ pub(in crate::corrections) fn in_expression(expression: &Expr, schema: &DFSchema
 
 impl Search {
     fn warning(self) -> Option<String> {
-        let Cause::Written(number) = self.found? else { return Some(INEXACT_AVERAGE.to_owned()) };
+        let number = match self.found? {
+            Cause::Written(number) => number,
+            Cause::Average => return Some(INEXACT_AVERAGE.to_owned()),
+            Cause::ListFunction(name) => {
+                return Some(format!(
+                    "{INEXACT_ARITHMETIC} the other items of its list is done with floats in `{name}`, so this result can be wrong; use \
+                     the `sum` of a window, a pool or a query, which is exact, or write `CAST({name}(...) AS DOUBLE)` if you want a float"
+                ));
+            }
+        };
         let digits = Digits::of_text(&number);
         let (precision, scale) = (digits.count(), digits.places);
         Some(format!(
@@ -163,10 +178,16 @@ impl Search {
             of_inputs.push(origins);
         }
         let (schema, mut computed) = (merge_schema(&plan.inputs()), Vec::new());
-        let _ = plan.apply_expressions(|expression| {
-            computed.push(self.origin(expression, &schema, &visible));
-            Ok(TreeNodeRecursion::Continue)
-        });
+        let mut compute = |expression: &Expr| computed.push(self.origin(expression, &schema, &visible));
+        if let LogicalPlan::Aggregate(groups) = plan {
+            let keys = grouping_set_to_exprlist(&groups.group_expr).unwrap_or_default();
+            keys.into_iter().chain(&groups.aggr_expr).for_each(compute);
+        } else {
+            let _ = plan.apply_expressions(|expression| {
+                compute(expression);
+                Ok(TreeNodeRecursion::Continue)
+            });
+        }
 
         let count = plan.schema().fields().len();
         let in_all_rows = |rows: &[&[Option<Origin>]]| -> Vec<Option<Origin>> {
@@ -181,12 +202,14 @@ impl Search {
             LogicalPlan::Projection(_) => computed,
             LogicalPlan::Window(_) => [of_inputs.concat(), computed].concat(),
             LogicalPlan::Aggregate(groups) => {
-                // Sets of groups have other columns than expressions, so only the aggregates are in their places.
+                // Sets of groups have a column with their id between the keys and the aggregates.
                 let aggregates = computed.split_off(computed.len() - groups.aggr_expr.len());
-                if computed.len() + aggregates.len() != count {
-                    computed = vec![None; count - aggregates.len()];
-                }
+                computed.resize(count - aggregates.len(), None);
                 [computed, aggregates].concat()
+            }
+            LogicalPlan::Unnest(lists) => {
+                let of_input = of_inputs.concat();
+                lists.dependency_indices.iter().map(|at| of_input.get(*at)?.clone()).collect()
             }
             LogicalPlan::Distinct(Distinct::On(first)) => computed.split_off(first.on_expr.len()),
             LogicalPlan::Values(_) => in_all_rows(&computed.chunks(count.max(1)).collect::<Vec<_>>()),
@@ -262,11 +285,22 @@ impl Search {
             }
             Expr::AggregateFunction(call) => of_call(call.func.name(), call.params.args.len()),
             Expr::WindowFunction(call) => of_call(call.fun.name(), call.params.args.len()),
+            Expr::ScalarFunction(call) if let Some(name) = list_function(value) => {
+                let has_decimals = call.args.iter().any(|list| is_list_of_decimals(list, schema));
+                let of_decimals = Origin {
+                    has_decimal: true,
+                    double: Some(Cause::ListFunction(name)),
+                    ..Origin::default()
+                };
+                if has_decimals { Some(of_decimals) } else { Origin::of_all(operands) }.map(Origin::computed)
+            }
             Expr::ScalarFunction(call) => {
+                let mut kept_places = None;
                 if call.name() == "nullif" {
                     self.decides(&operands);
                 } else if rounding_of(call.name()).is_some() {
-                    self.rounds(&operands, call.args.get(1).map_or(Some(0), written_count));
+                    kept_places = call.args.get(1).map_or(Some(0), written_count);
+                    self.rounds(&operands, kept_places);
                 }
                 match (LongNumber::of(value), Formula::of_call(value)) {
                     (Some(number), _) => written(number.text().to_owned()),
@@ -277,7 +311,14 @@ impl Search {
                         computed_with: None,
                         places: formula.rounded_places().unwrap_or(usize::MAX),
                     }),
-                    _ if alternatives(value).is_empty() => of_call(call.name(), call.args.len()),
+                    // Its other arguments are texts that choose the order.
+                    _ if call.name() == "array_sort" => operands.into_iter().next().flatten(),
+                    _ if alternatives(value).is_empty() => {
+                        of_call(call.name(), call.args.len()).map(|origin| Origin {
+                            places: origin.places.min(kept_places.unwrap_or(usize::MAX)),
+                            ..origin
+                        })
+                    }
                     _ => Origin::of_all(operands),
                 }
             }
@@ -285,6 +326,23 @@ impl Search {
         };
         Origin::of_type(&value.get_type(schema).ok()?).or(of_double)
     }
+}
+
+/// The name of the function of [`ON_FLOAT_ITEMS`] that an expression calls.
+pub(in crate::corrections) fn list_function(value: &Expr) -> Option<&'static str> {
+    let Expr::ScalarFunction(call) = value else { return None };
+    ON_FLOAT_ITEMS.into_iter().find(|name| *name == call.name())
+}
+
+/// Whether an argument is a list of decimals, before it is cast to the type that its function takes.
+fn is_list_of_decimals(argument: &Expr, schema: &DFSchema) -> bool {
+    let has_decimals = match argument.get_type(schema) {
+        Ok(DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _)) => {
+            item.data_type().is_decimal()
+        }
+        _ => false,
+    };
+    has_decimals || matches!(argument, Expr::Cast(cast) if is_list_of_decimals(&cast.expr, schema))
 }
 
 /// The places of a decimal type, or 0.
