@@ -36,6 +36,8 @@ const GRACE_US: i64 = 300 * SECOND_US;
 const SOURCE_PERIOD_US: i64 = 30 * SECOND_US;
 /// How long a leader has to reach a source before its check is recorded as unknown. Otherwise each election would send alerts.
 const SOURCE_START_US: i64 = 60 * SECOND_US;
+/// How often a check is run again because another result was written while it ran.
+const MOST_RERUNS: usize = 2;
 
 /// What a server knows about checks beside their results. Clones share it.
 #[derive(Clone, Default)]
@@ -49,6 +51,14 @@ pub struct Watcher {
     schedule: Arc<Mutex<Schedule>>,
     /// The alerts that this process has recorded.
     alerts: Arc<AtomicU64>,
+}
+
+/// What became of a result that was to be written.
+enum Recording {
+    /// It was written, or need not be.
+    Ended(CheckResult),
+    /// It was not written, since one with another outcome, window or list of models was written after its run began.
+    Contradicted(CheckResult),
 }
 
 /// What the leader has read of the catalog and of the results.
@@ -182,14 +192,35 @@ impl Watcher {
         results::history_of(node, &self.writers, project, check, since).await
     }
 
-    /// Writes a result, and an alert if its outcome is another than before. Does nothing if a newer one was written meanwhile, or
-    /// if the watch has changed. Nor does it for a source that this node has only begun to read.
+    /// Writes a result, and an alert if its outcome is another than before. Does nothing if the watch has changed, or
+    /// for a source that this node has only begun to read.
+    ///
+    /// A stored result has the time of its writing, so one that was written during this run may be of an earlier run or a later one. If the
+    /// two differ, a new run decides, and its result is returned.
     ///
     /// # Errors
     /// This node does not lead, or the disk is full.
-    pub async fn record(&self, node: &Node, of: &DefinedWatch, result: CheckResult) -> Result<CheckResult> {
+    pub async fn record(
+        &self,
+        store: &Store,
+        of: &DefinedWatch,
+        mut result: CheckResult,
+    ) -> Result<CheckResult> {
+        let mut reruns = 0;
+        loop {
+            match self.record_once(&store.node, of, result).await? {
+                Recording::Contradicted(_) if reruns < MOST_RERUNS => {
+                    reruns += 1;
+                    result = self.run(store, of, None).await?;
+                }
+                Recording::Ended(last) | Recording::Contradicted(last) => return Ok(last),
+            }
+        }
+    }
+
+    async fn record_once(&self, node: &Node, of: &DefinedWatch, result: CheckResult) -> Result<Recording> {
         if self.is_starting(node, &result) {
-            return Ok(result);
+            return Ok(Recording::Ended(result));
         }
         let (watcher, node) = (self.clone(), node.clone());
         let (key, definition) = ((result.project.clone(), result.check.clone()), of.record);
@@ -222,15 +253,21 @@ impl Watcher {
         result.checked_at.0.saturating_sub(since.0) < SOURCE_START_US
     }
 
-    async fn write(&self, node: &Node, definition: Hash, mut result: CheckResult) -> Result<CheckResult> {
+    async fn write(&self, node: &Node, definition: Hash, mut result: CheckResult) -> Result<Recording> {
         let _alone = self.recording.lock().await;
         let (present, project, check) =
             (Present::of(node).await?, result.project.clone(), result.check.clone());
         let before = results::latest(node, &self.writers, &project, present).await?.remove(&check);
         let is_current =
             node.meta().read().catalog().watch(&project, &check).is_some_and(|now| now.record == definition);
-        if !is_current || before.as_ref().is_some_and(|before| before.checked_at > result.checked_at) {
-            return Ok(result);
+        if !is_current {
+            return Ok(Recording::Ended(result));
+        }
+        if let Some(other) = before.as_ref().filter(|before| before.checked_at > result.checked_at) {
+            let agrees = other.outcome() == result.outcome()
+                && other.models == result.models
+                && other.summary.window == result.summary.window;
+            return Ok(if agrees { Recording::Ended(result) } else { Recording::Contradicted(result) });
         }
         let (now, outcome) = (present.now, result.outcome());
         let is_changed =
@@ -257,7 +294,7 @@ impl Watcher {
         written?;
         (result.checked_at, result.since) = (now, Some(since));
         self.note(&result);
-        Ok(result)
+        Ok(Recording::Ended(result))
     }
 
     /// The last results of a project's checks, and of its alerts. A check that has not run with its present definition has none, and

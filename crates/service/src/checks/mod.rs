@@ -67,7 +67,7 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
         let mut result = app.watcher().run(&store, defined, at).await?;
         if at.is_none() && app.for_writing().is_ok_and(|writer| writer.may_use(&defined.project)) {
             // The caller gets its result even if the disk is full.
-            match app.watcher().record(app.node(), defined, result.clone()).await {
+            match app.watcher().record(&store, defined, result.clone()).await {
                 Ok(recorded) => result = recorded,
                 Err(error) => {
                     tracing::warn!(%error, check = result.check, "failed to record the result of a check")
@@ -244,7 +244,8 @@ pub(crate) async fn run_due(app: &App) -> bool {
     let is_done = due.is_ok();
     for defined in due.into_iter().flatten() {
         let recording = async {
-            watcher.record(app.node(), &defined, watcher.run(&store(app).await, &defined, None).await?).await
+            let store = store(app).await;
+            watcher.record(&store, &defined, watcher.run(&store, &defined, None).await?).await
         };
         if let Err(error) = recording.await {
             tracing::warn!(%error, project = %defined.project, check = defined.watch.name(), "failed to record the result of a check, will retry");
