@@ -7,7 +7,7 @@ use jsonwebtoken::{
     errors::ErrorKind,
     signature::{self, Verifier},
 };
-use ring::signature::{
+use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use serde_json::{Map, Value};
@@ -132,7 +132,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
             (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => {
                 UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signed)
             }
-            _ => Err(ring::error::Unspecified),
+            _ => Err(aws_lc_rs::error::Unspecified),
         };
         verified.map_err(|_| signature::Error::new())
     }

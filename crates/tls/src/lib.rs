@@ -6,7 +6,7 @@
 //! - [`Authority`] signs certificates, for clusters that have no authority of their own.
 //!
 //! Invariants:
-//! - only TLS 1.3 is spoken, with the algorithms of `ring`;
+//! - only TLS 1.3 is spoken, with the algorithms of `aws-lc-rs`;
 //! - a certificate is verified against the authority in the settings, never against those of the operating system;
 //! - if a changed file cannot be used, the previous settings stay in use.
 //!
@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use rustls::{
     SupportedProtocolVersion,
-    crypto::{CryptoProvider, ring},
+    crypto::{CryptoProvider, aws_lc_rs},
     version::TLS13,
 };
 
@@ -55,7 +55,7 @@ const ALERT: u8 = 21;
     reason = "aws-lc-rs needs CMake and minutes to build; ring lacks post-quantum key exchange"
 )]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 fn protocols() -> Vec<Vec<u8>> {

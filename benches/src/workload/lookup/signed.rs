@@ -10,7 +10,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_client::{Client, ConnectOptions, GrantToken, Granted, Token};
 use lineate_types::{AccessRole, DurationUs, GrantedRole, Name};
-use ring::{
+use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };

@@ -52,7 +52,7 @@ impl Tls {
     /// Reads the files.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect, String> {
         #[expect(deprecated, reason = "the whole program uses ring; see `lineate-tls`")]
-        let provider = Arc::new(crypto::ring::default_provider());
+        let provider = Arc::new(crypto::aws_lc_rs::default_provider());
         let trusted = match &self.authorities {
             Some(Authorities::System) => Some(rustls_native_certs::load_native_certs().certs),
             Some(Authorities::File(file)) => Some(certificates("sslrootcert", file)?),

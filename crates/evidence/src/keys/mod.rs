@@ -10,7 +10,7 @@ use std::{
 };
 
 use lineate_os::Directory;
-use ring::{
+use aws_lc_rs::{
     rand::{SecureRandom, SystemRandom},
     signature::{Ed25519KeyPair, KeyPair},
 };

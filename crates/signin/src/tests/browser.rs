@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use url::{Url, form_urlencoded};

@@ -4,7 +4,7 @@ use std::fs;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_types::{Hash, Name};
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

@@ -19,7 +19,7 @@ use lineate_proto::v1::{CreateDatasetRequest, DefinitionFile, RegisterModelReque
 use lineate_server::{Bounds, ClusterOptions, Release, RemoteJoins, ServeOptions, Server, SigningOptions};
 use lineate_signin::{ProviderOptions, Providers};
 use lineate_types::{AccessRole, GrantedRole, Name};
-use ring::{
+use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };
