@@ -18,7 +18,6 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # `long` ends with `cargo semver-checks`.
         command: >-
           ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request')
           && '["bash .ci/run"]' || '["cargo xtask long --install", "cargo xtask advisories"]') }}

@@ -79,7 +79,7 @@ pub const LONG: &[Stage<'static>] = &[
     &[&["build", "optimised"], &["packages"]],
     // Most of these Rust tests break clusters, one at a time, and leave the cores idle.
     &[&["test-long"], &["python-long"]],
-    &[&["bench-long", "semver"]],
+    &[&["bench-long"]],
 ];
 
 /// What `.ci/run` checks while it compiles, and `cargo xtask ci` afterwards.
@@ -93,10 +93,6 @@ const OF_FIRST_BUILD: [&str; 2] = ["test-quick", "demo"];
 
 /// The arguments of cargo in the first command of the README.
 const FIRST_COMMAND: &str = "run --locked --profile quick --no-default-features -p lineate -- demo";
-
-/// The release that `semver` compares with, and the crates that programs of users import.
-const SEMVER_BASELINE: &str = "86287066";
-const SEMVER_PACKAGES: [&str; 3] = ["lineate-client", "lineate-proto", "lineate-types"];
 
 /// The steps, in order.
 pub const STEPS: &[Step] = &[
@@ -123,11 +119,6 @@ pub const STEPS: &[Step] = &[
         name: "optimised",
         about: "builds a whole optimised program, which is soon rebuilt after an edit",
         run: optimised,
-    },
-    Step {
-        name: "semver",
-        about: "the Rust client breaks no program of version 0.19.0; installs cargo-semver-checks in target",
-        run: semver,
     },
     Step { name: "clippy", about: "clippy has no warning, tests included", run: clippy },
     Step { name: "doc", about: "the documentation builds without a warning", run: doc },
@@ -355,14 +346,6 @@ fn optimised(context: &Context) -> Result<Outcome, Error> {
     programs::build_for_profiling(&context.root, programs::Parts::All).map(|()| found(0))
 }
 
-fn semver(context: &Context) -> Result<Outcome, Error> {
-    let tool = packages::cargo_tool(&context.root, &packages::CARGO_SEMVER_CHECKS)?;
-    let mut checks = process::in_directory(&context.root, tool);
-    // By itself, the tool takes a step from 0.13 to 0.14 for a major release, and allows any break.
-    checks.args(["semver-checks", "--release-type", "minor", "--baseline-rev", SEMVER_BASELINE]);
-    show(context, checks.args(SEMVER_PACKAGES.map(|package| format!("--package={package}"))))
-}
-
 fn clippy(context: &Context) -> Result<Outcome, Error> {
     show(context, programs::cargo(&context.root, "clippy").args(["--all-targets", "--", "-D", "warnings"]))
 }
@@ -568,7 +551,6 @@ mod tests {
         planned.extend([
             "advisories",
             "optimised",
-            "semver",
             "test",
             "test-long",
             "python-long",

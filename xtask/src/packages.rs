@@ -17,13 +17,9 @@ pub(crate) struct Package {
 pub(crate) struct CargoTool {
     name: &'static str,
     version: &'static str,
-    is_in_conda_forge: bool,
 }
 
-pub(crate) const CARGO_DENY: CargoTool =
-    CargoTool { name: "cargo-deny", version: "0.19.0", is_in_conda_forge: true };
-pub(crate) const CARGO_SEMVER_CHECKS: CargoTool =
-    CargoTool { name: "cargo-semver-checks", version: "0.52.0", is_in_conda_forge: false };
+pub(crate) const CARGO_DENY: CargoTool = CargoTool { name: "cargo-deny", version: "0.19.0" };
 
 /// What the client of Kafka is compiled with. It is C, but its `configure` fails without a compiler of C++.
 pub(crate) const FOR_THE_BUILD: &[Package] = &[
@@ -94,7 +90,7 @@ pub(crate) fn install(root: &Path, packages: &[Package]) -> Vec<&'static str> {
 /// # Errors
 /// It cannot be installed.
 pub(crate) fn cargo_tool(root: &Path, tool: &CargoTool) -> Result<PathBuf, Error> {
-    let CargoTool { name, version, is_in_conda_forge } = *tool;
+    let CargoTool { name, version } = *tool;
     if process::works(root, name, &["--version"]) {
         return Ok(name.into());
     }
@@ -103,7 +99,7 @@ pub(crate) fn cargo_tool(root: &Path, tool: &CargoTool) -> Result<PathBuf, Error
     if program.exists() {
         return Ok(program);
     }
-    if is_in_conda_forge && process::works(root, "micromamba", &["--version"]) {
+    if process::works(root, "micromamba", &["--version"]) {
         let mut micromamba = process::in_directory(root, "micromamba");
         micromamba.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
         process::show(micromamba.arg("--prefix").arg(directory).arg(format!("{name}=={version}")))?;

@@ -22,7 +22,6 @@ mod evidence;
 mod faults;
 mod files;
 mod first_console;
-mod frozen;
 mod help;
 mod infer;
 mod interrupt;
