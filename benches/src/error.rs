@@ -4,7 +4,6 @@ use std::{io, path::PathBuf, time::Duration};
 
 /// A benchmark could not be run.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A file or directory cannot be used.
     #[error("cannot use `{}`", path.display())]

@@ -56,7 +56,6 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Why a program cannot be used, or what it did wrong.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// `lineate` does not build.
     #[error("cannot build `lineate`")]

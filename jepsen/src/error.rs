@@ -6,7 +6,6 @@ use lineate_types::{ErrorKind, HasKind};
 
 /// A run ended early.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The product violated a guarantee. This is what a run is meant to find.
     #[error("broken promise: {0}")]

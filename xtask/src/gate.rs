@@ -186,8 +186,7 @@ pub fn step(name: &str) -> Option<&'static Step> {
     STEPS.iter().find(|step| step.name == name)
 }
 
-/// Whether these steps use the first build of the README. If they were incremental, they would compile our crates a second time. Internal.
-#[doc(hidden)]
+/// Whether these steps use the first build of the README. If they were incremental, they would compile our crates a second time.
 pub fn shares_first_build(steps: &[&Step]) -> bool {
     steps.iter().any(|step| OF_FIRST_BUILD.contains(&step.name))
 }
@@ -548,14 +547,7 @@ mod tests {
     #[test]
     fn ci_runs_each_step_once() {
         let mut planned = [QUICK, REST, LINTS].concat().concat().concat();
-        planned.extend([
-            "advisories",
-            "optimised",
-            "test",
-            "test-long",
-            "python-long",
-            "bench-long",
-        ]);
+        planned.extend(["advisories", "optimised", "test", "test-long", "python-long", "bench-long"]);
         let mut names: Vec<_> = STEPS.iter().map(|step| step.name).collect();
         planned.sort_unstable();
         names.sort_unstable();

@@ -37,7 +37,6 @@ use std::{io, path::PathBuf};
 
 /// Why a task could not do its work. What a step finds wrong with the checkout is not an error but a finding.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A file could not be read or written.
     #[error("cannot use `{}`", path.display())]

@@ -24,8 +24,7 @@ pub struct Finished {
 }
 
 /// Makes all later builds of our crates in the profile `quick` incremental, unless this is CI or the environment has chosen. Tests that build
-/// the program inherit the choice. Internal.
-#[doc(hidden)]
+/// the program inherit the choice.
 pub fn compile_incrementally() {
     IS_INCREMENTAL.store(!is_ci() && std::env::var_os(INCREMENTAL_SETTING).is_none(), Ordering::Relaxed);
 }

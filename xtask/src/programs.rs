@@ -20,8 +20,7 @@ pub(crate) const ALL_TARGETS: [&str; 3] = ["--bins", "--examples", "--tests"];
 /// The profile of the README's first command. All steps use it, so that nothing is compiled twice.
 pub(crate) const PROFILE: &str = "quick";
 
-/// What an optimised program can do. Internal.
-#[doc(hidden)]
+/// What an optimised program can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Parts {
     /// Everything.
@@ -48,7 +47,6 @@ pub(crate) fn build_lineate(root: &Path) -> Result<PathBuf, Error> {
 ///
 /// # Errors
 /// It does not build.
-#[doc(hidden)]
 pub fn build_in_own_profile(root: &Path) -> Result<PathBuf, Error> {
     let own = env::current_exe().unwrap_or_default();
     // A program is in PROFILE, and a test program in PROFILE/build/PACKAGE/HASH/out.
@@ -113,18 +111,15 @@ fn build_incremental_release(root: &Path, parts: Parts) -> Result<PathBuf, Error
     process::show(&mut cargo).map(|_| directory.join("release/lineate"))
 }
 
-/// Builds an optimised `lineate` that is soon rebuilt after an edit, and prints its path. Internal.
+/// Builds an optimised `lineate` that is soon rebuilt after an edit, and prints its path.
 ///
 /// # Errors
 /// It does not build.
-#[doc(hidden)]
 pub fn build_for_profiling(root: &Path, parts: Parts) -> Result<(), Error> {
     build_incremental_release(root, parts).map(|program| println!("the program is {}", program.display()))
 }
 
 /// The program that [`PROGRAM`] names, unless that is the one of [`build`]. The README exports its path, and tests must not run it stale.
-/// Internal.
-#[doc(hidden)]
 pub fn named(root: &Path) -> Option<PathBuf> {
     let named = root.join(env::var_os(PROGRAM)?);
     let resolved = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -143,11 +138,10 @@ pub(crate) fn for_tests(root: &Path, tier: Tier) -> Result<PathBuf, Error> {
     }
 }
 
-/// Checks the types of all targets of some crates, or of the whole workspace. `state` is short for `lineate-state`. Internal.
+/// Checks the types of all targets of some crates, or of the whole workspace. `state` is short for `lineate-state`.
 ///
 /// # Errors
 /// Something does not compile.
-#[doc(hidden)]
 pub fn check(root: &Path, crates: &[String]) -> Result<(), Error> {
     let mut cargo = process::cargo(root);
     cargo.args(["check", "--locked", "--profile", PROFILE, "--all-targets", "--keep-going"]);

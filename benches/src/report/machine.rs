@@ -56,8 +56,7 @@ impl Machine {
         Self { facts }
     }
 
-    /// How the measured program says it was built. It is `release` only if the benchmarks are optimised, too. Internal.
-    #[doc(hidden)]
+    /// How the measured program says it was built. It is `release` only if the benchmarks are optimised, too.
     pub fn build_kind(lineate: &Path) -> String {
         let kind = said(Path::new("."), lineate, &["--build-kind"]).unwrap_or_else(|| "unknown".to_owned());
         if cfg!(debug_assertions) { format!("{kind}, with unoptimised benchmarks") } else { kind }

@@ -4,7 +4,6 @@ use lineate_types::{ErrorKind, HasKind, limits};
 
 /// Why aggregates cannot be computed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// Definitions or columns do not fit each other. The planner checks them, so this is a bug.
     #[error("internal: {0}")]

@@ -21,8 +21,7 @@ use crate::{
 
 const IN_COLUMN: &str = "invariant: groups have rows of the values, and each of these has a count";
 
-/// Which rows of a column are combined. Internal.
-#[doc(hidden)]
+/// Which rows of a column are combined.
 #[derive(Debug, Clone, Copy)]
 pub struct PooledGroups<'a> {
     /// The rows of each group. `None` stands for a null list, whose result is null.
@@ -40,11 +39,10 @@ impl PooledGroups<'_> {
     }
 }
 
-/// Returns the result of a pool for each group of values. Null values are skipped. Internal.
+/// Returns the result of a pool for each group of values. Null values are skipped.
 ///
 /// # Errors
 /// The results are too large, or the pool does not take the values.
-#[doc(hidden)]
 pub fn pooled(
     pool: Pooling,
     data_type: &DataType,

@@ -127,8 +127,7 @@ impl Windows {
         Ok(Self { inputs, treatments, lengths, horizon, outputs, tie_breakers: TieBreakers::default() })
     }
 
-    /// Makes errors name the feature of each aggregate. Internal.
-    #[doc(hidden)]
+    /// Makes errors name the feature of each aggregate.
     #[must_use]
     pub fn with_names(mut self, names: impl Iterator<Item = String>) -> Self {
         for (output, name) in self.outputs.iter_mut().zip(names) {
@@ -139,7 +138,6 @@ impl Windows {
 
     /// Makes `last_k` order the events of one time by their `ids`, and then by the value of each `last_k` in `of_view`. These become
     /// further inputs. `of_view` has all aggregates of the view, so all its lists have one order, whichever of them are computed.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_tie_breakers(mut self, ids: &[EventExpression], of_view: &[Aggregate]) -> Self {
         if !self.depends_on_order() {
@@ -173,25 +171,21 @@ impl Windows {
     }
 
     /// Whether a result depends on the order of events with the same time.
-    #[doc(hidden)]
     pub fn depends_on_order(&self) -> bool {
         self.outputs.iter().any(|output| output.function.is_last_k())
     }
 
     /// Whether a window has no start.
-    #[doc(hidden)]
     pub fn has_lifetime(&self) -> bool {
         self.treatments.iter().any(|treatment| treatment.is_lifetime)
     }
 
     /// The earliest event time in any window at a time.
-    #[doc(hidden)]
     pub fn earliest(&self, at: TimestampUs) -> TimestampUs {
         self.outputs.iter().map(|output| output.window.start(at.0)).min().map_or(at, TimestampUs)
     }
 
     /// The greatest [`Aggregate::horizon`].
-    #[doc(hidden)]
     pub fn horizon(&self) -> DurationUs {
         self.horizon
     }

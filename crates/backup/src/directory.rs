@@ -116,7 +116,6 @@ impl BackupDirectory {
     }
 
     /// Like [`Self::open_to_prune`], also in an object store.
-    #[doc(hidden)]
     pub fn open_to_prune_at(place: &Place) -> Result<Self> {
         expect_store(place)?;
         Self::open(place, true)
@@ -204,7 +203,6 @@ impl BackupDirectory {
     }
 
     /// Like [`Self::store_of`], also in an object store.
-    #[doc(hidden)]
     pub fn store_at(place: &Place) -> Result<Uuid> {
         expect_store(place)
     }
@@ -218,7 +216,6 @@ impl BackupDirectory {
     }
 
     /// Like [`Self::list`], also in an object store.
-    #[doc(hidden)]
     pub fn list_at(place: &Place) -> Result<Vec<Found>> {
         let store_id = expect_store(place)?;
         let mut found = Vec::new();
@@ -258,7 +255,6 @@ impl BackupDirectory {
     }
 
     /// Like [`Self::list_checked`], also in an object store.
-    #[doc(hidden)]
     pub fn list_checked_at(place: &Place, trust: &dyn Trust) -> Result<Vec<Found>> {
         Ok(Self::list_at(place)?.into_iter().map(|found| found.checked(trust)).collect())
     }

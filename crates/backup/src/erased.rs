@@ -15,17 +15,14 @@ pub struct Erased {
     pub keys: BTreeMap<Hash, TimestampUs>,
     /// The second keys by which events were found, if any rows were erased.
     pub second_keys: Vec<SecondKey>,
-    /// The keys that waited for a sweep. Internal.
-    #[doc(hidden)]
+    /// The keys that waited for a sweep.
     pub waiting_keys: BTreeSet<WaitingKey>,
-    /// The last state of each key that was ever to be erased for good, by its tag. Internal.
-    #[doc(hidden)]
+    /// The last state of each key that was ever to be erased for good, by its tag.
     pub exclusions: BTreeMap<Hash, Exclusion>,
 }
 
 impl Erased {
-    /// Adds the state of a key, unless a later one is listed. Internal.
-    #[doc(hidden)]
+    /// Adds the state of a key, unless a later one is listed.
     pub fn add_exclusion(&mut self, exclusion: Exclusion) {
         if self.exclusions.get(&exclusion.tag).is_none_or(|known| known.changed < exclusion.changed) {
             self.exclusions.insert(exclusion.tag, exclusion);

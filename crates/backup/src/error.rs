@@ -6,7 +6,6 @@ use lineate_types::{ErrorKind, HasKind};
 
 /// A backup cannot be made, checked, removed or restored.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The request or the directory cannot be used.
     #[error("{0}")]

@@ -85,8 +85,7 @@ pub struct NewBackup {
 }
 
 impl NewBackup {
-    /// The last log index of the backup before this one, if it is among those that were found in the directory. Internal.
-    #[doc(hidden)]
+    /// The last log index of the backup before this one, if it is among those that were found in the directory.
     pub fn previous_end(&self, found: &[Found]) -> Option<u64> {
         let name = self.manifest.previous.as_ref()?;
         Some(found.iter().find(|found| found.name == *name)?.manifest.as_ref().ok()?.end)

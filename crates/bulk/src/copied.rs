@@ -44,7 +44,6 @@ pub async fn commit(
 ///
 /// # Errors
 /// Those of [`commit`].
-#[doc(hidden)]
 pub async fn commit_as(
     replica: &Replica,
     principal: &Principal,
@@ -78,7 +77,6 @@ pub async fn commit_as(
 }
 
 /// Returns a notice if the copies of one commit may hide rows that their view got after an earlier time. Blocks.
-#[doc(hidden)]
 pub fn overwritten(
     replica: &Replica,
     view: &ViewDefinition,

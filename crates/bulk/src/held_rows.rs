@@ -93,8 +93,7 @@ pub struct Decision {
     pub created_time: Option<TimestampUs>,
     /// Why it is [`Fate::Undecided`].
     pub doubt: Option<Doubt>,
-    /// Whether an equal row may stay held. A receipt ends all equal versions, so a replaced row must then get none of its own. Internal.
-    #[doc(hidden)]
+    /// Whether an equal row may stay held. A receipt ends all equal versions, so a replaced row must then get none of its own.
     pub has_waiting_duplicate: bool,
 }
 
@@ -201,7 +200,6 @@ impl HeldRows {
     ///
     /// # Errors
     /// The rows in memory cannot be read.
-    #[doc(hidden)]
     pub fn steps(&self, buckets: Range<u16>) -> Result<Vec<Range<u16>>> {
         let mut bytes = 1;
         for history in &self.of_held {
@@ -220,7 +218,6 @@ impl HeldRows {
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub fn decide(&self, buckets: Range<u16>) -> Result<Vec<Decision>> {
         Ok(self.decided(buckets)?.0)
     }
@@ -229,7 +226,6 @@ impl HeldRows {
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub fn releasable(&self, buckets: Range<u16>) -> Result<Vec<Rank>> {
         let (decisions, rows) = self.decided(buckets)?;
         Ok(decisions
@@ -281,7 +277,6 @@ impl HeldRows {
     ///
     /// # Errors
     /// A segment is damaged, or `take` fails.
-    #[doc(hidden)]
     pub fn read_waiting(
         &self,
         columns: &[usize],

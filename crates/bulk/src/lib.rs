@@ -17,9 +17,7 @@ mod side_rows;
 mod slicer;
 
 pub use copied::same_feature;
-#[doc(hidden)]
 pub use created_times::{CreatedTimes, calendar_of};
-#[doc(hidden)]
 pub use held_rows::{Decision, Doubt};
 pub use held_rows::{Fate, HeldRows};
 pub use range_writer::RangeWriter;

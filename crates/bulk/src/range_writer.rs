@@ -113,8 +113,7 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// Names the columns that identify events, before any row is added. A row then counts as replaced only by a later one with the same id
-    /// and other values. Internal.
-    #[doc(hidden)]
+    /// and other values.
     pub fn set_event_ids(&self, ids: Vec<Field>) {
         self.pool.set_event_ids(Arc::new(Schema::new(ids)));
     }

@@ -67,8 +67,7 @@ impl Client {
         Ok((erased, second_keys))
     }
 
-    /// Like [`Client::erased_with_second_keys`], followed by the keys that wait for a sweep, and those erased for good. Internal.
-    #[doc(hidden)]
+    /// Like [`Client::erased_with_second_keys`], followed by the keys that wait for a sweep, and those erased for good.
     pub async fn erased_and_waiting(&self) -> Result<(Erased, Vec<String>, Vec<String>, Vec<String>)> {
         let list = || async {
             let request = ListErasedRequest { knows_waiting_keys: true, knows_exclusions: true };
@@ -184,8 +183,7 @@ impl StoreCopy {
     }
 
     /// Like [`StoreCopy::finish`], but the server keeps what other targets need. `previous_end` is the last log index of the backup before
-    /// this one in the same target, or 0. Internal.
-    #[doc(hidden)]
+    /// this one in the same target, or 0.
     pub async fn finish_after(mut self, previous_end: u64) -> Result<()> {
         if self.start.keeps_for_next {
             let wanted = Some(Wanted::Finished(true));

@@ -17,7 +17,6 @@ use lineate_types::{PastTime, limits};
 use crate::{Client, DatasetRows, Error, Result, connect::service, ipc, live::Live, pieces::Joiner};
 
 /// The features of many entities at one time.
-#[non_exhaustive]
 pub struct FeatureBatch {
     /// The version of the service, and the time.
     pub origin: BatchOrigin,

@@ -48,8 +48,7 @@ impl DatasetRows {
         Self { schema, rows, inputs: Vec::new(), warnings: Vec::new(), batches: Box::pin(batches) }
     }
 
-    /// Why the result of a query may not be what its author means. Internal.
-    #[doc(hidden)]
+    /// Why the result of a query may not be what its author means.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -168,11 +167,10 @@ impl Client {
         self.verify_dataset_with(dataset, false, on_progress).await
     }
 
-    /// Like [`Self::verify_dataset`], and can ask for [`VerifyReport::equal_without_corrections`]. Internal.
+    /// Like [`Self::verify_dataset`], and can ask for [`VerifyReport::equal_without_corrections`].
     ///
     /// # Errors
     /// Those of [`Self::verify_dataset`].
-    #[doc(hidden)]
     pub async fn verify_dataset_with(
         &self,
         dataset: &str,

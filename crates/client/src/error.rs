@@ -8,7 +8,6 @@ use tonic::TimeoutExpired;
 
 /// A request failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The node returned an error.
     #[error("{}", .0.message)]

@@ -72,7 +72,6 @@ pub use online::Answer;
 pub use predictions::Predictions;
 pub use preview::Preview;
 pub use push::{PushSummary, Rows, RowsPayload};
-#[doc(hidden)]
 pub use report::ReportEvents;
 pub use route::TlsFiles;
 pub use row_ranges::schema_of;

@@ -8,11 +8,10 @@ use prost::Message;
 use crate::{Client, Result, connect::service, pieces, work::follow_again};
 
 impl Client {
-    /// Lists the parts of a training set. Internal.
+    /// Lists the parts of a training set.
     ///
     /// # Errors
     /// The training set does not exist or is not in parts, or the server is unavailable.
-    #[doc(hidden)]
     pub async fn list_parts(&self, dataset: &str) -> Result<PartListing> {
         self.retry()
             .read(|attempt| {
@@ -23,12 +22,11 @@ impl Client {
             .await
     }
 
-    /// Sends the file of the part at a position of [`Self::list_parts`]. The server joins its labels again, and compares the results. Internal.
+    /// Sends the file of the part at a position of [`Self::list_parts`]. The server joins its labels again, and compares the results.
     ///
     /// # Errors
     /// The part does not exist, rows that it was made from are gone, or the server is unavailable. Differences are not errors; they are in
     /// the report.
-    #[doc(hidden)]
     pub async fn verify_part(&self, dataset: &str, part: u32, content: Bytes) -> Result<VerifyReport> {
         let request = VerifyPartRequest { dataset: self.reference(dataset), part, content }.encode_to_vec();
         let request = Bytes::from(request);

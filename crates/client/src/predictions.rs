@@ -15,7 +15,6 @@ use crate::{Answer, Client, Result, change::Change, connect::service, ipc};
 
 /// What a model predicted, with the values that it got. For [`Client::log_predictions`].
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Predictions {
     /// The version that predicted, `[project/]name@vN`. It must be set unless the lookup named a model.
     pub model: String,

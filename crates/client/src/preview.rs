@@ -26,7 +26,6 @@ use crate::{
 };
 
 /// The rows that a training set would have after some definitions were applied.
-#[non_exhaustive]
 pub struct Preview {
     /// The number of features. They are the last columns.
     pub features: usize,

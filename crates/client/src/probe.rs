@@ -16,11 +16,10 @@ use crate::{Client, Result};
 const BODY_BYTES: usize = 1024 * 1024;
 
 impl Client {
-    /// Asks `/health/ready` once, without a timeout. Returns whether the server is ready, and the body of its answer. Internal.
+    /// Asks `/health/ready` once, without a timeout. Returns whether the server is ready, and the body of its answer.
     ///
     /// # Errors
     /// The connection is lost.
-    #[doc(hidden)]
     pub async fn probe_readiness(&self) -> Result<(bool, Vec<u8>)> {
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = Uri::from_static("/health/ready");

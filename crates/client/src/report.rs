@@ -4,16 +4,14 @@ use lineate_proto::v1::{ReportEvent, ReportRequest, report_event::Event};
 
 use crate::{Client, Error, Result, connect::service, live::Live};
 
-/// The events of a report. Internal.
-#[doc(hidden)]
+/// The events of a report.
 pub struct ReportEvents(Live<ReportEvent>);
 
 impl Client {
-    /// Begins to export the rows of a person. An interrupted report cannot be resumed. Internal.
+    /// Begins to export the rows of a person. An interrupted report cannot be resumed.
     ///
     /// # Errors
     /// An entity does not exist, the caller does not audit its project, or the server is unavailable or too old.
-    #[doc(hidden)]
     pub async fn report(&self, mut request: ReportRequest) -> Result<ReportEvents> {
         for entity in &mut request.entities {
             entity.entity = self.reference(&entity.entity);

@@ -5,7 +5,6 @@
 //!
 //! Deliberately absent: the conversion of values, retries, and any state. A reader gets a position, and hands over rows and positions.
 
-#[doc(hidden)]
 pub mod delta;
 #[cfg_attr(not(unix), path = "kafka/unsupported.rs")]
 mod kafka;

@@ -28,7 +28,6 @@ use pages::{
     actions, audit, checks, downloads, explain, feature, home, leaks, lineage, lookup, node, operations,
     predictions, profile, rows, search, sql,
 };
-#[doc(hidden)]
 pub use sign_in::SignInPage;
 use visit::handler;
 

@@ -11,7 +11,6 @@ use parquet::errors::ParquetError;
 
 /// A Delta table cannot be read or written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The directory has something else.
     #[error("{} has files and is not a Delta table; name another directory", path.display())]

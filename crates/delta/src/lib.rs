@@ -36,6 +36,5 @@ pub use new_version::NewVersion;
 pub use plan::{Plan, Replacement};
 pub use row_range::RowRange;
 pub use table::{HeldFile, Source, Table};
-#[doc(hidden)]
 pub use vacuum::vacuum_at;
 pub use vacuum::{Vacuumed, vacuum};

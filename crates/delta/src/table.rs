@@ -70,7 +70,6 @@ impl Table {
     }
 
     /// Like [`Self::open`], also in an object store.
-    #[doc(hidden)]
     pub fn open_at(place: &Place) -> Result<Self> {
         Self::open_from(place, 0)
     }

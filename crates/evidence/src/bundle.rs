@@ -43,8 +43,7 @@ impl Bundle {
         self.encode_as(VERSION)
     }
 
-    /// Like [`Self::encode`], for a bundle that lacks members of collections. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::encode`], for a bundle that lacks members of collections.
     pub fn encode_folded(&self) -> Vec<u8> {
         self.encode_as(FOLDED_VERSION)
     }

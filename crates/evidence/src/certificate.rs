@@ -21,7 +21,6 @@ const CONTRACT: u32 = 2;
 
 /// Why a certificate cannot be checked.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs)]
 pub enum Obstacle {
     #[error(
@@ -146,8 +145,7 @@ impl DatasetEvidence {
     }
 
     /// The views behind the training set whose sources went on after a gap, each with the commit time at which that was accepted. Oldest
-    /// first. Internal.
-    #[doc(hidden)]
+    /// first.
     pub fn accepted_gaps(&self) -> Vec<(String, TimestampUs)> {
         let gaps = self.contents.records.values().filter_map(|(record, at)| match record {
             Record::Assertion(said) if said.predicate.as_str() == Assertion::SOURCE_GAP => {
@@ -161,8 +159,7 @@ impl DatasetEvidence {
         gaps
     }
 
-    /// The name of the file with the rows of a view, in the folder `views` of a certificate. Internal.
-    #[doc(hidden)]
+    /// The name of the file with the rows of a view, in the folder `views` of a certificate.
     pub fn file_of_rows(&self, project: &str, name: &str, version: u32) -> String {
         match project == self.dataset.project.as_str() {
             true => format!("{name}@v{version}.parquet"),

@@ -15,7 +15,6 @@
 
 pub mod archive;
 mod bundle;
-#[doc(hidden)]
 pub mod certificate;
 mod checkpoint;
 mod error;

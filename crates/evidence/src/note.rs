@@ -2,9 +2,9 @@
 
 use std::{fmt, str::FromStr};
 
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lineate_types::Hash;
-use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use sha2::{Digest, Sha256};
 
 use crate::{Error, Result};

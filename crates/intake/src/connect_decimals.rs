@@ -5,8 +5,7 @@ use arrow::datatypes::i256;
 /// The largest scale, positive or negative.
 const MOST_SCALE: usize = 1_000;
 
-/// The digits of a big-endian integer in two's complement, divided by ten to the power of `scale`. `None` if they are too many. Internal.
-#[doc(hidden)]
+/// The digits of a big-endian integer in two's complement, divided by ten to the power of `scale`. `None` if they are too many.
 pub fn decimal_text(unscaled: &[u8], scale: i32) -> Option<String> {
     let places = usize::try_from(scale.unsigned_abs()).ok().filter(|places| *places <= MOST_SCALE)?;
     let is_negative = unscaled.first().is_some_and(|first| *first >= 0x80);

@@ -6,7 +6,6 @@ use lineate_types::{DurationUs, KnownAfter, Revision, TimestampUs, ViewDefinitio
 const DAY_US: i64 = 86_400_000_000;
 
 /// The calendar in which days and months are counted.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Calendar {
     /// That of UTC, while some nodes of a cluster know no other.
@@ -22,7 +21,6 @@ pub enum Calendar {
 }
 
 /// How a view version derives created times.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct CreatedTimeRule {
     after: KnownAfter,

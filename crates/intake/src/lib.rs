@@ -49,7 +49,6 @@ mod notices;
 mod null_size;
 mod pandas_types;
 mod partitions;
-#[doc(hidden)]
 pub mod paths;
 mod rows;
 mod spelled;

@@ -73,13 +73,11 @@ pub(crate) struct Column {
 }
 
 impl Intake {
-    /// The notice of [`Self::noting_stated_delays`]. Internal.
-    #[doc(hidden)]
+    /// The notice of [`Self::noting_stated_delays`].
     pub const STATED_DELAY: &str = "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; \
                                     to repair the past, load them with `lineate ingest`";
 
-    /// The notice about a feature that no row of a source's file has. Internal.
-    #[doc(hidden)]
+    /// The notice about a feature that no row of a source's file has.
     pub const ABSENT_FROM_FILE: &str = "absent from a whole file";
 
     /// Creates an intake for a view version.
@@ -148,21 +146,18 @@ impl Intake {
     }
 
     /// Returns the same intake, which derives created times in this calendar.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_calendar(self, calendar: Calendar) -> Self {
         Self { known_after: self.known_after.map(|rule| rule.with_calendar(calendar)), ..self }
     }
 
-    /// Returns the same intake, with a notice if a row states the created time that follows from its event time. Internal.
-    #[doc(hidden)]
+    /// Returns the same intake, with a notice if a row states the created time that follows from its event time.
     #[must_use]
     pub fn noting_stated_delays(self) -> Self {
         Self { notes_stated_delays: true, ..self }
     }
 
     /// Returns the same intake for a client. It leaves missing created times to the server, which knows their calendar.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_deriving_created_times(self) -> Self {
         Self { known_after: None, ..self }
@@ -190,7 +185,6 @@ impl Intake {
 
     /// Returns the same intake for rows of a source, which can lack their created time. They then get `known`, unless the view says how it
     /// follows from the event time.
-    #[doc(hidden)]
     #[must_use]
     pub fn known_at(self, known: Option<TimestampUs>) -> Self {
         let mut columns = self.columns.to_vec();
@@ -203,8 +197,7 @@ impl Intake {
     }
 
     /// Returns the same intake, whose rows get `time` if they and their view have no event time. Call it after [`Self::with_reading`],
-    /// because a column that the caller names stays required. Internal.
-    #[doc(hidden)]
+    /// because a column that the caller names stays required.
     #[must_use]
     pub fn written_at(self, time: TimestampUs) -> Self {
         if !self.is_event_time_optional() {
@@ -219,8 +212,7 @@ impl Intake {
         self.with_columns(columns)
     }
 
-    /// Whether the view has no event times, and the caller names no column for them. Internal.
-    #[doc(hidden)]
+    /// Whether the view has no event times, and the caller names no column for them.
     pub fn is_event_time_optional(&self) -> bool {
         self.columns.get(self.schema.event_time()).is_some_and(|column| {
             column.source.as_deref() == Some(ViewDefinition::WRITE_TIME)

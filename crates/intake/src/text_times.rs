@@ -10,8 +10,7 @@ use lineate_types::{DataType, FileOptions};
 
 use crate::{Notices, arrow_columns::ConversionOptions, dialect::Dialect, keys::convert_column};
 
-/// The microseconds since 1970 of each text that is a time. Internal.
-#[doc(hidden)]
+/// The microseconds since 1970 of each text that is a time.
 pub fn times_in_text(texts: StringArray, stated: &FileOptions) -> Vec<Option<i64>> {
     let dialect = Arc::new(Dialect::default().stating(stated.clone()));
     let notices = Notices::default();

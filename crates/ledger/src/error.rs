@@ -9,7 +9,6 @@ use crate::{
 
 /// An invalid record, proof or query.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The bytes are not CBOR of the expected structure.
     #[error("invalid {what}: {why}")]

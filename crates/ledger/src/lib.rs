@@ -28,7 +28,6 @@ pub mod index;
 pub mod merkle;
 pub mod record;
 pub mod render;
-#[doc(hidden)]
 pub mod row_table;
 pub mod sealed;
 

@@ -1,5 +1,5 @@
 //! The pages of a row table, which says what erasures and retentions have left of the loads and seals of one history
-//! (`docs/formats/record.md#row-tables`). Internal.
+//! (`docs/formats/record.md#row-tables`).
 //!
 //! A load or seal is known by its *place*: its position in the ledger, without the genesis records at the start. A restore adds such a
 //! record, so positions change, and places do not.

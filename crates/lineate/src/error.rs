@@ -9,7 +9,6 @@ use crate::command::{INTERRUPTED, Written};
 
 /// A command failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub(crate) enum Error {
     /// The command line is inconsistent, or names something that cannot be used.
     #[error("{0}")]

@@ -52,7 +52,6 @@ pub type Answer<T> = PeerFuture<T>;
 macro_rules! forward {
     ($(#[$note:meta] $handle:ident.$method:ident($($argument:ident: $type:ty),*) $(-> $output:ty)?;)*) => {
         impl Node {$(
-            #[doc(hidden)]
             #[$note]
             pub fn $method(&self, $($argument: $type),*) $(-> $output)? {
                 self.$handle().$method($($argument),*)
@@ -65,7 +64,6 @@ macro_rules! forward {
 macro_rules! forward_async {
     ($(#[$note:meta] $handle:ident.$method:ident($($argument:ident: $type:ty),*) $(-> $output:ty)?;)*) => {
         impl Node {$(
-            #[doc(hidden)]
             #[$note]
             pub async fn $method(&self, $($argument: $type),*) $(-> $output)? {
                 self.$handle().$method($($argument),*).await
@@ -333,7 +331,6 @@ forward_async! {
 }
 
 impl Node {
-    #[doc(hidden)]
     #[deprecated(note = "use `node.lookups().look_up()`")]
     pub async fn look_up<T: Send + 'static>(
         &self,
@@ -345,7 +342,6 @@ impl Node {
         self.lookups().look_up(plan, keys, time, reply).await
     }
 
-    #[doc(hidden)]
     #[deprecated(note = "use `node.tasks().work()`")]
     pub async fn work<T, E, Running>(
         &self,

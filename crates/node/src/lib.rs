@@ -24,16 +24,13 @@
 pub mod api;
 mod background;
 mod deprecated;
-#[doc(hidden)]
 pub mod impact;
 mod meta;
 mod node;
-#[doc(hidden)]
 pub mod read_log;
 pub mod refresh;
 #[cfg(test)]
 mod small_store;
-#[doc(hidden)]
 pub mod sources;
 pub mod sql;
 mod work;
@@ -52,7 +49,6 @@ pub use lineate_replica::{
     },
     stored_state, system,
 };
-#[doc(hidden)]
 pub use lineate_replica::{
     LogLayout, MemoryLimit, RequestMemory,
     read::{KnownTimeGaps, dating::has_mark, late_changes},
@@ -62,11 +58,9 @@ pub use background::{
     CompactionBounds, CompactionSize, LinkedTable, ReferringRows, RowEraser, SegmentsErased, WantedEntity,
     WantedKeys,
 };
-#[doc(hidden)]
 pub use background::{HashedRows, LocatedInView, QueryIndex, RowHashes, TemporaryCopy};
 #[allow(deprecated)]
 pub use deprecated::Caller;
-#[doc(hidden)]
 pub use meta::Unapplied;
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, RetiredServices,
@@ -84,7 +78,6 @@ pub use work::{
 pub use write::{
     InputRows, Push, Pusher, RecentNotices, Upload, UploadSink, Uploads, WithdrawRequest, Written,
 };
-#[doc(hidden)]
 pub use {
     work::slots::{Slot, Slots},
     write::{AllLoads, FileWithdrawalRequest, LATER_ROW, WithdrawnFile, watched_path},
@@ -92,10 +85,8 @@ pub use {
 
 /// Expressions of on-demand features. `lineate-query` compiles them, and the program passes the compiler to the node.
 pub mod expressions {
-    #[doc(hidden)]
     pub use lineate_replica::expressions::review;
     pub use lineate_replica::expressions::{CompileExpression, CompiledExpression, Expression};
-    #[doc(hidden)]
     pub use lineate_replica::expressions::{Review, failures, revision_of, with_revision};
 }
 

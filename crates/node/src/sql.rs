@@ -26,11 +26,9 @@ use crate::{Node, Result, api::Progress};
 pub const CATALOG: &str = "lineate";
 /// The schema with the tables about the store.
 pub const SYSTEM: &str = "system";
-/// The key in the metadata of a parameter that has no type, but is cast to a time. It takes a text or a time. Internal.
-#[doc(hidden)]
+/// The key in the metadata of a parameter that has no type, but is cast to a time. It takes a text or a time.
 pub const CAST_TO_TIME: &str = "lineate.cast_to_time";
-/// How the error of a query ends if other queries have the memory that it needs. Only a kind and a text leave its process. Internal.
-#[doc(hidden)]
+/// How the error of a query ends if other queries have the memory that it needs. Only a kind and a text leave its process.
 pub const BESIDE_OTHER_QUERIES: &str = "while other queries run; try again later";
 
 /// Says why a caller may not read a project, or the whole store if none is named. Returns `Ok` if it may.
@@ -55,13 +53,11 @@ pub struct Query {
     pub scanned: Arc<ScannedRows>,
     /// Set if it is the query of a derived view.
     pub derivation: Option<Arc<Derivation>>,
-    /// Who gets its rows. `None` if they stay in the store. Then nothing is recorded, and the tables for auditors are refused. Internal.
-    #[doc(hidden)]
+    /// Who gets its rows. `None` if they stay in the store. Then nothing is recorded, and the tables for auditors are refused.
     pub caller: Option<Arc<dyn QueryCaller>>,
 }
 
-/// Who gets the rows of a query. Internal.
-#[doc(hidden)]
+/// Who gets the rows of a query.
 pub trait QueryCaller: Send + Sync {
     /// The name under which its reads of governed projects are recorded.
     fn principal(&self) -> &Principal;
@@ -181,8 +177,7 @@ pub trait SqlEngine: Send + Sync {
     /// The leader of the cluster cannot be reached.
     fn schemas(&self, may_read: MayRead, with_columns: bool) -> BoxFuture<'_, Result<Vec<SchemaInfo>>>;
 
-    /// The level from which all nodes know the SQL of a statement. Blocks while it is parsed. Internal.
-    #[doc(hidden)]
+    /// The level from which all nodes know the SQL of a statement. Blocks while it is parsed.
     fn level_needed(&self, _statement: &str) -> Level {
         Level::FIRST
     }
@@ -234,7 +229,6 @@ impl Query {
 }
 
 /// Begins a warning about a query that a derived view computes wrongly. Only a view that already has the query may keep it.
-#[doc(hidden)]
 pub const WRONG_VALUES: &str = "the values can be wrong";
 
 impl Derivation {
@@ -253,47 +247,40 @@ impl Derivation {
     }
 
     /// The rules by which the query is read.
-    #[doc(hidden)]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
     /// What the author should know about the operators of the query. Only [`SqlEngine::plan`] finds that.
-    #[doc(hidden)]
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
     /// Sets [`Self::warnings`].
-    #[doc(hidden)]
     pub fn warn(&self, warnings: BTreeSet<String>) {
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
     }
 
     /// For each column of the result, the key column of the inputs that it passes on unchanged. Empty unless each row depends only on input
-    /// rows with one key. Only [`SqlEngine::plan`] finds that. Internal.
-    #[doc(hidden)]
+    /// rows with one key. Only [`SqlEngine::plan`] finds that.
     pub fn passed_keys(&self) -> MutexGuard<'_, Vec<Option<String>>> {
         self.passed_keys.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// For each column of the result, the columns of views that it is copied from. There are none if it may be computed. Only
-    /// [`SqlEngine::plan`] finds that. Internal.
-    #[doc(hidden)]
+    /// [`SqlEngine::plan`] finds that.
     pub fn origins(&self) -> MutexGuard<'_, Vec<BTreeSet<(ViewId, String)>>> {
         self.origins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that a scan depends only on the rows of a history with these event times. Every scan must call this. Internal.
-    #[doc(hidden)]
+    /// Notes that a scan depends only on the rows of a history with these event times. Every scan must call this.
     pub fn note_scan(&self, history: HistoryId, times: TimeRange) {
         let mut scanned = self.scanned_times.lock().unwrap_or_else(PoisonError::into_inner);
         let known = scanned.entry(history).or_insert(times);
         *known = TimeRange { min: known.min.min(times.min), max: known.max.max(times.max) };
     }
 
-    /// The histories of which a scan has read more than the latest row of each key. Internal.
-    #[doc(hidden)]
+    /// The histories of which a scan has read more than the latest row of each key.
     pub fn scanned_histories(&self) -> MutexGuard<'_, BTreeSet<HistoryId>> {
         self.scanned_histories.lock().unwrap_or_else(PoisonError::into_inner)
     }

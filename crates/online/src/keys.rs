@@ -38,8 +38,7 @@ impl LookupKeys {
         &self.notices
     }
 
-    /// The encoded keys that were sent for an object of their plan, by entity. One with a null is empty. Internal.
-    #[doc(hidden)]
+    /// The encoded keys that were sent for an object of their plan, by entity. One with a null is empty.
     pub fn by_entity<'k>(
         &'k self,
         object: &'k LookedUp,

@@ -37,9 +37,7 @@ pub use found_rows::{EncodedFeatures, FeatureValue, FoundRows};
 pub use keys::LookupKeys;
 pub use lookup::{LookupCaches, Online};
 pub use moment::Moment;
-#[doc(hidden)]
 pub use plan::LookedUp;
 pub use plan::LookupPlan;
-#[doc(hidden)]
 pub use table::WindowMemory;
 pub use table::bytes_per_event;

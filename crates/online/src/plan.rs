@@ -70,8 +70,7 @@ pub struct LookupPlan {
     objects: Vec<LookedUp>,
 }
 
-/// What a lookup reads, for the record of reads: its service, or a view if it names features. Internal.
-#[doc(hidden)]
+/// What a lookup reads, for the record of reads: its service, or a view if it names features.
 #[derive(Debug)]
 pub struct LookedUp {
     /// Such as `service:credit/scoring@v1`.
@@ -277,8 +276,7 @@ impl LookupPlan {
         &self.name
     }
 
-    /// What its lookups are recorded as. Internal.
-    #[doc(hidden)]
+    /// What its lookups are recorded as.
     pub fn objects(&self) -> &[LookedUp] {
         &self.objects
     }

@@ -20,7 +20,6 @@ use unix as system;
 use windows as system;
 
 pub use memory::{Memory, memory, memory_ulimit_bytes, resident_bytes_of};
-#[doc(hidden)]
 pub use place::{Place, RemoteDirectory, RemoteEntry};
 pub use system::{
     child::{Connection, become_expendable, own_program, parent_connection, spawn_connected},

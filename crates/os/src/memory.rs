@@ -37,7 +37,6 @@ pub fn resident_bytes_of(process: u32) -> Option<u64> {
 }
 
 /// The lower of `ulimit -d` and `ulimit -v`. `None` without such a limit, or on other systems than Linux.
-#[doc(hidden)]
 pub fn memory_ulimit_bytes() -> Option<u64> {
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
     let soft_limit = |line: &str| -> Option<u64> {

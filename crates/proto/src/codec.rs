@@ -1,5 +1,5 @@
 //! The codec of the generated services. It estimates the memory of a request before it decodes one, because two bytes on the wire can
-//! become a struct of hundreds. Internal.
+//! become a struct of hundreds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -118,11 +118,9 @@ impl v1::PushOpen {
 
 impl v1::CheckFileOptionsReply {
     /// The reply of this release, without the level of its store.
-    #[doc(hidden)]
     pub const CURRENT: Self = Self { last_field: 11, level: 0 };
 
     /// Whether the server that sent it knows every option that is stated.
-    #[doc(hidden)]
     pub fn knows(self, options: &v1::FileOptions) -> bool {
         let v1::FileOptions { encoding, sheet, skip_footer, date_and_time, .. } = options;
         let is_earlier = [encoding, sheet, date_and_time].iter().all(|name| name.is_empty());

@@ -4,7 +4,6 @@ use lineate_types::{ErrorKind, HasKind};
 
 /// A message cannot be converted to the types of `lineate-types`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// A field has an invalid value.
     #[error("field `{field}`: {why}")]

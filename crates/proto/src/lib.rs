@@ -8,7 +8,6 @@
 //! Deliberately absent: behaviour. The server implements the services, the client calls them.
 
 pub mod any;
-#[doc(hidden)]
 pub mod codec;
 mod convert;
 mod error;

@@ -23,11 +23,10 @@ impl Cancellation {
         }
     }
 
-    /// Runs work that only waits, and drops it as soon as it is cancelled. Internal.
+    /// Runs work that only waits, and drops it as soon as it is cancelled.
     ///
     /// # Errors
     /// [`Error::Cancelled`].
-    #[doc(hidden)]
     pub async fn interrupt<Output>(&self, waiting: impl Future<Output = Output>) -> Result<Output> {
         self.token.run_until_cancelled(waiting).await.ok_or(Error::Cancelled)
     }

@@ -4,7 +4,6 @@ use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, PeerId, limits};
 
 /// An error of a replica or a node.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The request is invalid.
     #[error("{0}")]

@@ -23,7 +23,7 @@ const MAX_GENERATION_EVENTS: usize = 850_000;
 /// The number of times in the future that are kept apart.
 const FUTURE_TIMES: usize = 1_024;
 
-/// The turns of all histories. Internal.
+/// The turns of all histories.
 #[derive(Default)]
 pub struct EventTurns {
     /// Pushes hold this for reading, and the definition of a copy for writing. It is true if such a definition may be in the log
@@ -37,7 +37,7 @@ pub struct EventTurns {
 }
 
 /// Writers of a view hold this for reading until their command is queued. The withdrawal of a file holds it for writing from its last
-/// check until its command is answered. All take it after their turns, and before storing texts. Internal.
+/// check until its command is answered. All take it after their turns, and before storing texts.
 pub type CommitLock = Arc<RwLock<()>>;
 
 /// What all versions of a view share with its held rows.
@@ -45,10 +45,10 @@ type ViewLocks = (CommitLock, Arc<Mutex<QueuedEvents>>);
 
 type SharedEvents = Arc<Mutex<Option<RecentEvents>>>;
 
-/// The turn of one history. It has `None` if nothing is known of the earlier writes. Internal.
+/// The turn of one history. It has `None` if nothing is known of the earlier writes.
 pub type EventTurn = OwnedMutexGuard<Option<RecentEvents>>;
 
-/// Tells that most pushed events are new, without reading a run. Internal.
+/// Tells that most pushed events are new, without reading a run.
 pub struct RecentEvents {
     /// The term in which this node has queued them.
     pub term: u64,
@@ -65,14 +65,14 @@ pub struct RecentEvents {
 }
 
 /// Covers some event times: all up to the latest one, and single times in the future. So an event with a wrong year does not cover
-/// the present. Internal.
+/// the present.
 #[derive(Default)]
 pub struct EventTimeCover {
     latest: Option<TimestampUs>,
     future: BTreeSet<TimestampUs>,
 }
 
-/// Where earlier versions of an event can be. Internal.
+/// Where earlier versions of an event can be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EarlierVersions {
     /// There are none.

@@ -39,14 +39,12 @@ pub trait Expression: fmt::Debug + Send + Sync {
     fn evaluate(&self, rows: &RecordBatch) -> Result<ArrayRef>;
 
     /// What its author should know about it.
-    #[doc(hidden)]
     fn review(&self) -> Review {
         Review::default()
     }
 }
 
 /// What the author of an expression should know about it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Review {
     /// One sentence for each operator that may not mean what it seems to. It names the alternative, but not the expression.
@@ -93,7 +91,6 @@ pub fn check(
 }
 
 /// Like [`check`], by the rules of a revision.
-#[doc(hidden)]
 pub fn check_in(
     revision: Revision,
     compile: Option<CompileExpression>,
@@ -109,7 +106,6 @@ pub fn check_in(
 }
 
 /// Reviews an expression. One that cannot be compiled counts as corrected.
-#[doc(hidden)]
 pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String, DataType)]) -> Review {
     let compiled = compile.and_then(|compile| compile(text, &schema_of(columns, Revision::LATEST)).ok());
     compiled
@@ -117,13 +113,11 @@ pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String
 }
 
 /// The same columns, for an expression that is compiled by the rules of a revision.
-#[doc(hidden)]
 pub fn with_revision(columns: &Schema, revision: Revision) -> SchemaRef {
     Arc::new(columns.clone().with_metadata([(REVISION_KEY.to_owned(), revision.to_string())].into()))
 }
 
 /// The revision that [`with_revision`] has set, or else the latest one.
-#[doc(hidden)]
 pub fn revision_of(columns: &Schema) -> Revision {
     match columns.metadata().get(REVISION_KEY).and_then(|number| number.parse::<u32>().ok()) {
         Some(number) if number == Revision::CHECKER.number() => Revision::CHECKER,
@@ -132,7 +126,6 @@ pub fn revision_of(columns: &Schema) -> Revision {
 }
 
 /// How often an expression of a feature has failed for a row in this process, so that its value was null.
-#[doc(hidden)]
 pub fn failures() -> u64 {
     FAILURES.load(Ordering::Relaxed)
 }

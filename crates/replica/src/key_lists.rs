@@ -16,8 +16,7 @@ use lineate_types::{KeyType, Name, Pooling, limits};
 
 use crate::{Error, Result};
 
-/// A list of keys for each of some labels or entities. Internal.
-#[doc(hidden)]
+/// A list of keys for each of some labels or entities.
 #[derive(Debug, Clone)]
 pub struct KeyLists {
     pooling: Pooling,

@@ -19,7 +19,6 @@ pub mod api;
 pub mod blobs;
 mod cancellation;
 mod error;
-#[doc(hidden)]
 pub mod event_turns;
 pub mod expressions;
 pub mod fair_queue;
@@ -27,7 +26,6 @@ mod foreign_keys;
 mod key_lists;
 mod memory_limit;
 pub mod peers;
-#[doc(hidden)]
 pub mod queued_events;
 pub mod read;
 mod replica;
@@ -39,14 +37,12 @@ pub use error::{Error, Result};
 pub use foreign_keys::{
     ERASED_MESSAGE, ForeignKey, LogLayout, PLACEHOLDER_MESSAGE, PredictionLog, SecondKey,
 };
-#[doc(hidden)]
 pub use memory_limit::MemoryLimit;
 pub use replica::{
     CommandTexts, CurrentCallers, ErasedEntities, ErasedKeys, HostClock, LogSpace, LongReads, Membership,
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,
     SystemClock, grow_into_cluster, keeps_up, notice_of_erased, system,
 };
-#[doc(hidden)]
 pub use request_memory::RequestMemory;
 
 /// The stored state of a replica, for the simulation and for restoring a backup, which open it as a node does.

@@ -18,7 +18,7 @@ const OVERHEAD_BYTES: usize = 128 * MIB;
 /// With less, what does not shrink can take all memory.
 const ADVISED_BYTES: usize = 1_024 * MIB;
 
-/// The lowest of the machine's memory, the limit of the cgroup, `ulimit -d` and `ulimit -v`. Internal.
+/// The lowest of the machine's memory, the limit of the cgroup, `ulimit -d` and `ulimit -v`.
 #[derive(Debug, Clone, Copy)]
 pub struct MemoryLimit {
     bytes: usize,

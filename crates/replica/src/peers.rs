@@ -66,8 +66,7 @@ pub trait Peers: Send + Sync {
         Box::pin(std::future::ready(Err(Error::Peer { node: leader.node(), why })))
     }
 
-    /// Asks the leader to commit some recorded reads (`docs/formats/read-log.md`). Internal.
-    #[doc(hidden)]
+    /// Asks the leader to commit some recorded reads (`docs/formats/read-log.md`).
     fn record_reads(&self, leader: PeerId, rows: Bytes) -> PeerFuture<()> {
         let _ = rows;
         let why = "it cannot be asked to record reads".to_owned();

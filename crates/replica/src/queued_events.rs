@@ -13,10 +13,10 @@ const LEAST_EVENTS: usize = 1_024;
 /// With more events, all commands are awaited. Only the answers to callers that have disconnected are missed so long.
 const MOST_EVENTS: usize = 1 << 20;
 
-/// Keeps the other writers of a view from dating rows. Internal.
+/// Keeps the other writers of a view from dating rows.
 pub type DatingTurn = OwnedMutexGuard<QueuedEvents>;
 
-/// The pushed events of one view, in the memory of its leader. Internal.
+/// The pushed events of one view, in the memory of its leader.
 #[derive(Default)]
 pub struct QueuedEvents {
     /// By the hash of each event, the number of the last push with it.
@@ -28,7 +28,7 @@ pub struct QueuedEvents {
     kept_events: usize,
 }
 
-/// A push that is about to be queued. Internal.
+/// A push that is about to be queued.
 pub struct QueuedPush {
     number: u64,
     applied: Arc<AtomicU64>,

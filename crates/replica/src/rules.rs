@@ -231,7 +231,6 @@ impl Rules {
     ///
     /// # Errors
     /// They have other columns.
-    #[doc(hidden)]
     pub fn as_held(&self, rows: &RecordBatch, broken: ArrayRef) -> Result<Option<RecordBatch>> {
         self.holding.as_ref().map(|holding| holding.rows(rows, broken)).transpose()
     }
@@ -343,11 +342,10 @@ impl Rules {
     }
 }
 
-/// Converts canonical rows of a version to those of `held`, which get `reason` in `broken_rules`. Internal.
+/// Converts canonical rows of a version to those of `held`, which get `reason` in `broken_rules`.
 ///
 /// # Errors
 /// `held` lacks one of their columns.
-#[doc(hidden)]
 pub fn hold_in(
     held: &ViewDefinition,
     view: &ViewDefinition,

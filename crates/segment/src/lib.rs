@@ -16,7 +16,6 @@ pub mod decoded_bytes;
 mod error;
 pub mod ipc;
 pub mod key_index;
-#[doc(hidden)]
 pub mod late_changes;
 pub mod logical_hash;
 pub mod matcher;
@@ -29,7 +28,6 @@ pub mod schema;
 pub mod segment;
 pub mod text_numbers;
 mod value_range;
-#[doc(hidden)]
 pub mod versions;
 
 pub use error::{Error, Result};

@@ -17,7 +17,6 @@ pub struct Rank {
 }
 
 impl Rank {
-    /// In a copy of events, a tombstone with at least this ordinal deletes nothing: its version has another second key. Internal.
-    #[doc(hidden)]
+    /// In a copy of events, a tombstone with at least this ordinal deletes nothing: its version has another second key.
     pub const MOVED_ORDINAL: i64 = 1 << 62;
 }

@@ -67,7 +67,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the relay looks for the socket, and how long it waits after a failed accept.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A port for the console of a server on a Unix socket. Internal.
+/// A port for the console of a server on a Unix socket.
 pub struct ConsoleRelay {
     listener: TcpListener,
     address: SocketAddr,

@@ -85,8 +85,7 @@ impl Embedded {
         &self.opened
     }
 
-    /// Warnings of requests to erase rows that have missed their deadlines. Internal.
-    #[doc(hidden)]
+    /// Warnings of requests to erase rows that have missed their deadlines.
     pub fn overdue_erasures(&self) -> Vec<String> {
         checks::overdue_erasures(&self.app).into_values().collect()
     }
@@ -102,11 +101,10 @@ impl Embedded {
     }
 
     /// Makes files uploads for a load, without copying them. Calls `on_bytes` with the number of bytes hashed so far. No request can do this,
-    /// because it reads with the rights of this process. Internal.
+    /// because it reads with the rights of this process.
     ///
     /// # Errors
     /// There are too many uploads, or a file cannot be read in place.
-    #[doc(hidden)]
     pub async fn upload_in_place(
         &self,
         paths: Vec<PathBuf>,

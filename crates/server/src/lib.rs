@@ -28,14 +28,11 @@ mod serving;
 mod transport;
 
 pub use cluster::{ClusterOptions, TaskPlugin};
-#[doc(hidden)]
 pub use console_relay::ConsoleRelay;
 pub use embedded::{Embedded, Opened};
 pub use lineate_evidence::SigningOptions;
 pub use lineate_node::{Recovery, api::ObjectOptions, grow_into_cluster, peers::RemoteJoins};
-#[doc(hidden)]
 pub use lineate_service::catalog::{ExactCase, project_of_file};
-#[doc(hidden)]
 pub use lineate_service::report::report_document;
 pub use lineate_service::{Bounds, Error, ListenAddress, Result, Webhook};
 pub use lineate_state::level::Release;

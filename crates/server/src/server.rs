@@ -234,15 +234,13 @@ impl Server {
         Self { sources, ..self }
     }
 
-    /// Sets the providers with which people and workloads sign in (`docs/sign-in.md`). Internal.
-    #[doc(hidden)]
+    /// Sets the providers with which people and workloads sign in (`docs/sign-in.md`).
     #[must_use]
     pub fn with_providers(self, providers: Option<Providers>) -> Self {
         Self { providers: providers.map(Arc::new), ..self }
     }
 
-    /// Sets the file from which a node of a cluster reads the addresses of the nodes again while it runs. Internal.
-    #[doc(hidden)]
+    /// Sets the file from which a node of a cluster reads the addresses of the nodes again while it runs.
     #[must_use]
     pub fn with_nodes_file(self, path: Option<PathBuf>, read: ReadNodes) -> Self {
         Self { nodes_file: path.map(|path| NodesFile { path, read }), ..self }

@@ -1,4 +1,4 @@
-//! Bodies of requests and responses, within the budget for the memory of requests ([`RequestMemory`]). Internal.
+//! Bodies of requests and responses, within the budget for the memory of requests ([`RequestMemory`]).
 
 use std::{io, time::Duration};
 

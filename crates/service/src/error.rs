@@ -14,7 +14,6 @@ use crate::ListenAddress;
 
 /// A server cannot start, or a request cannot be answered.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// Other machines could reach the address, and there is no TLS.
     #[error(

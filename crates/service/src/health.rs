@@ -45,8 +45,7 @@ pub struct Health {
     pub(crate) has_all_rows: bool,
 }
 
-/// The greatest staleness that the lookups of one connection have allowed. Clones share it. Internal.
-#[doc(hidden)]
+/// The greatest staleness that the lookups of one connection have allowed. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct StaleLookups {
     greatest_ms: Arc<AtomicU64>,

@@ -25,8 +25,7 @@ pub fn http_status(kind: ErrorKind) -> StatusCode {
     StatusCode::from_u16(status::http_status(kind)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Like [`http_status`], but a limit that the same request would exceed again is not 503, after which callers repeat it. Internal.
-#[doc(hidden)]
+/// Like [`http_status`], but a limit that the same request would exceed again is not 503, after which callers repeat it.
 pub fn http_status_of(detail: &ErrorDetail) -> StatusCode {
     match detail.details.contains_key(FINAL) {
         true => StatusCode::UNPROCESSABLE_ENTITY,

@@ -1,4 +1,4 @@
-//! Estimates the memory of a request in JSON before it is parsed, because a few bytes can become an object of hundreds. Internal.
+//! Estimates the memory of a request in JSON before it is parsed, because a few bytes can become an object of hundreds.
 
 use crate::{Error, Result};
 

@@ -21,10 +21,8 @@
 pub mod access;
 pub mod admin;
 mod app;
-#[doc(hidden)]
 pub mod audit;
 mod blocking;
-#[doc(hidden)]
 pub mod bodies;
 pub mod catalog;
 pub mod certificates;
@@ -32,11 +30,9 @@ pub mod checks;
 pub mod datasets;
 pub mod erasure;
 mod error;
-#[doc(hidden)]
 pub mod explain;
 pub mod health;
 pub mod http;
-#[doc(hidden)]
 pub mod json_size;
 pub mod ledger;
 pub mod lineage;
@@ -50,14 +46,11 @@ pub mod network;
 pub mod predictions;
 pub mod preview;
 pub mod profile;
-#[doc(hidden)]
 pub mod reads;
 mod receipt;
 pub mod records;
 mod replacements;
-#[doc(hidden)]
 pub mod report;
-#[doc(hidden)]
 pub mod routes;
 pub mod runs;
 pub mod settings;

@@ -93,11 +93,10 @@ pub async fn download(
     Ok(content.map_ok(|data| DownloadModelFileEvent { data }).boxed())
 }
 
-/// In a governed project, commits that the caller downloads a file which another tool has stored with a record. Internal.
+/// In a governed project, commits that the caller downloads a file which another tool has stored with a record.
 ///
 /// # Errors
 /// That cannot be committed.
-#[doc(hidden)]
 pub async fn record_download(app: &App, record: Hash) -> Result<()> {
     let Some(project) = app.records().node(record).and_then(|node| node.project) else { return Ok(()) };
     // Its path is an erasable text.

@@ -94,8 +94,7 @@ pub fn metrics(app: &App, model: &Summary) -> Result<BTreeMap<String, String>> {
     Ok(app.node().meta().read().metrics_of(&state)?)
 }
 
-/// The evaluations of a version: first those by others than its authors, and among equals the newest. Internal.
-#[doc(hidden)]
+/// The evaluations of a version: first those by others than its authors, and among equals the newest.
 pub fn evaluations_by_independence(app: &App, model: &Summary) -> Vec<Evaluation> {
     let mut evaluations = gates::evaluations(app, &model.record);
     if evaluations.len() > 1 {
@@ -223,14 +222,12 @@ pub async fn promote(app: &App, request: PromoteModelRequest) -> Result<Promotio
 }
 
 /// Whether rows were withdrawn, and a version records no inputs by which to rule them out. Blocks.
-#[doc(hidden)]
 pub fn lacks_inputs(app: &App, model: Hash) -> bool {
     gate::lacks_inputs(app.node(), model)
 }
 
 /// How many rows of a training set a version was trained on: those of the parts that its run names, or all. `None` if one of the two
-/// was removed. Blocks. Internal.
-#[doc(hidden)]
+/// was removed. Blocks.
 pub fn trained_rows(app: &App, model: Hash, dataset: Hash) -> Option<u64> {
     let (model, set) = {
         let meta = app.node().meta().read();

@@ -5,7 +5,6 @@
 
 pub(crate) mod cells;
 mod definition;
-#[doc(hidden)]
 pub mod list;
 mod position;
 mod requests;
@@ -28,7 +27,6 @@ use crate::{
     views::key_rows::{self, CommittedRow},
 };
 
-#[doc(hidden)]
 pub use position::RowPosition;
 pub use requests::{log_receipt, log_rows};
 
@@ -50,7 +48,6 @@ pub struct Prediction {
 }
 
 /// The rows that have the id of a prediction.
-#[doc(hidden)]
 pub struct LoggedRows {
     /// The first ones and the last one, in the order of their commits.
     pub rows: Vec<LoggedRow>,
@@ -61,7 +58,6 @@ pub struct LoggedRows {
 }
 
 /// A row that has the id of a prediction.
-#[doc(hidden)]
 pub struct LoggedRow {
     /// When it was committed.
     pub written: TimestampUs,
@@ -112,7 +108,6 @@ pub async fn find(app: &App, project: &Name, id: &str, near: &str) -> Result<Pre
 ///
 /// # Errors
 /// Those of [`find`].
-#[doc(hidden)]
 pub async fn find_with_rows(
     app: &App,
     project: &Name,

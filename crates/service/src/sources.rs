@@ -293,8 +293,7 @@ fn replay_report(
     }
 }
 
-/// The status in a message of the leader. `None` if the message is invalid. Internal.
-#[doc(hidden)]
+/// The status in a message of the leader. `None` if the message is invalid.
 pub fn status_in(message: v1::SourceStatus) -> Option<SourceStatus> {
     let states = [SourceState::Following, SourceState::Retrying, SourceState::Paused, SourceState::Stopped];
     Some(SourceStatus {

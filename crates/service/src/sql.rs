@@ -25,8 +25,7 @@ pub async fn plan(app: &App, statement: &SqlTicket) -> Result<PlannedQuery> {
     Ok(PlannedQuery { columns: sent(&planned.columns), ..planned })
 }
 
-/// Why the result of a statement may not be what its author means. For a caller to which no columns were announced. Internal.
-#[doc(hidden)]
+/// Why the result of a statement may not be what its author means. For a caller to which no columns were announced.
 pub async fn warnings(app: &App, statement: &SqlTicket) -> Vec<String> {
     // Running the statement reports its errors.
     let planned = plan(app, statement).await.ok();
@@ -62,8 +61,7 @@ pub async fn rows(app: &App, statement: SqlTicket, scanned: Arc<ScannedRows>) ->
     Ok(RowStream { schema, batches: batches.chain(cut.filter_map(future::ready)).boxed() })
 }
 
-/// Like [`rows`], for a caller to which no columns were announced. A quotient gets 256 bits if it needs them. Internal.
-#[doc(hidden)]
+/// Like [`rows`], for a caller to which no columns were announced. A quotient gets 256 bits if it needs them.
 pub async fn rows_of_any_type(app: &App, statement: SqlTicket) -> Result<RowStream> {
     let needs_more_bits = |message: &str| message.contains(WIDE_QUOTIENTS);
     match rows(app, statement.clone(), Arc::default()).await {

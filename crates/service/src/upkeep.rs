@@ -70,8 +70,7 @@ pub fn follow_sources(app: &App, sources: Sources) {
     }
 }
 
-/// Accepts the tokens of some providers, and keeps their keys current. Must be called before the app takes requests. Internal.
-#[doc(hidden)]
+/// Accepts the tokens of some providers, and keeps their keys current. Must be called before the app takes requests.
 pub fn follow_providers(app: &App, providers: Option<Arc<Providers>>) {
     let Some(providers) = providers else { return };
     for console in providers.consoles().iter().filter(|console| console.has_weak_secret()) {

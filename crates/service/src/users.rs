@@ -23,7 +23,6 @@ pub struct Users {
 }
 
 /// What is uncertain about some [`Users`].
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Doubts {
     /// Why a user is only a possible one, by its title.
@@ -45,7 +44,6 @@ pub fn of_view(app: &App, view: &ViewDefinition, feature: Option<&Name>) -> Resu
 ///
 /// # Errors
 /// Those of [`of_view`].
-#[doc(hidden)]
 pub fn with_doubts(app: &App, view: &ViewDefinition, feature: Option<&Name>) -> Result<(Users, Doubts)> {
     app.check_project(&view.project)?;
     let (impact, catalog) =
@@ -90,7 +88,6 @@ type DatasetUser = (models::Summary, Vec<InputRole>);
 ///
 /// # Errors
 /// Those of [`of_dataset`].
-#[doc(hidden)]
 pub fn of_dataset_with_doubts(app: &App, dataset: Hash, most: usize) -> Result<(Vec<DatasetUser>, Doubts)> {
     let with_roles = |model: models::Summary| {
         let meta = app.node().meta().read();

@@ -8,10 +8,10 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_types::{DurationUs, TimestampUs};
 use reqwest::StatusCode;
-use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -100,8 +100,7 @@ pub struct Login {
     pub location: String,
 }
 
-/// The refresh token of a [`Login`], if its provider has issued one. Internal.
-#[doc(hidden)]
+/// The refresh token of a [`Login`], if its provider has issued one.
 pub struct Renewal(Option<Refresh>);
 
 #[derive(Serialize, Deserialize)]
@@ -267,8 +266,7 @@ impl Console {
         Ok(self.finish_renewable(callback, flow_cookie, now).await?.0)
     }
 
-    /// Like [`Self::finish`], and also returns the refresh token. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::finish`], and also returns the refresh token.
     pub async fn finish_renewable(
         &self,
         callback: &Callback,
@@ -328,8 +326,7 @@ impl Console {
         Ok((Login { identity: verified.identity, location }, Renewal(refresh)))
     }
 
-    /// The page to go on to, if the callback ends a second round without the consent. The first round has signed the browser in. Internal.
-    #[doc(hidden)]
+    /// The page to go on to, if the callback ends a second round without the consent. The first round has signed the browser in.
     pub fn page_without_consent(&self, callback: &Callback, flow_cookie: Option<&str>) -> Option<String> {
         let flow = self.flow_of(callback, flow_cookie)?;
         (flow.asks_consent && callback.code.is_none()).then(|| format!("{}{}", self.url, flow.next))
@@ -373,8 +370,7 @@ impl Console {
         self.begin_renewable_session(identity, Renewal(None), now)
     }
 
-    /// Like [`Self::begin_session`], but a refresh token that fits into the cookie extends it to ten hours. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::begin_session`], but a refresh token that fits into the cookie extends it to ten hours.
     pub fn begin_renewable_session(
         &self,
         identity: &Identity,

@@ -1,14 +1,14 @@
 //! Checks the signature and the registered claims of a JWT, with `jsonwebtoken` on `ring`.
 
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use jsonwebtoken::{
     Algorithm, DecodingKey, DecodingKeyKind, Validation,
     crypto::{CryptoProvider, JwtVerifier, KeyUtils},
     dangerous::insecure_decode,
     errors::ErrorKind,
     signature::{self, Verifier},
-};
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
 };
 use serde_json::{Map, Value};
 

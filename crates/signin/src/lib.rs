@@ -52,7 +52,6 @@ pub struct Identity {
 
 /// Why a token or a browser is not signed in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The caller needs another token, or must sign in again.
     #[error("{0}")]

@@ -84,25 +84,21 @@ impl Providers {
     }
 
     /// Whether the sign-in with a token was renewed beyond `now`, and still has these groups. It never waits for a provider.
-    #[doc(hidden)]
     pub fn is_renewed(&self, token_hash: Hash, groups: &[String], now: TimestampUs) -> bool {
         self.renewals.get(token_hash).is_some_and(|sign_in| sign_in.keeps(groups, now))
     }
 
     /// When a verified token ends at the latest. Returns `None` if it is never renewed.
-    #[doc(hidden)]
     pub fn renewed_until(&self, token: &str) -> Option<TimestampUs> {
         self.renewals.get(Hash::of(token.as_bytes())).map(|sign_in| sign_in.session().ends())
     }
 
     /// Shares renewals with the other nodes. A node of a cluster must call it before it takes requests.
-    #[doc(hidden)]
     pub fn set_cluster(&self, cluster: Arc<dyn Cluster>) {
         self.renewals.set_cluster(cluster);
     }
 
     /// Answers [`Cluster::send`] of another node with the newest session, sealed. Returns `None` if this node cannot renew the sign-in.
-    #[doc(hidden)]
     pub async fn receive(&self, shared: &SharedSignIn, now: TimestampUs) -> Option<String> {
         let (console, first) = self.open_session(&shared.token)?;
         let sign_in = self.renewals.track(console, &shared.token, &first, now)?;
@@ -110,7 +106,6 @@ impl Providers {
     }
 
     /// Ends the renewals of a sign-in on all nodes. Its token works until the current ID token expires at the latest.
-    #[doc(hidden)]
     pub async fn sign_out(&self, token: &str, now: TimestampUs) {
         let Some((console, first)) = self.open_session(token) else { return };
         let Some(refresh) = &first.refresh else { return };

@@ -30,7 +30,6 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 const SIGNED_OUT: u32 = u32::MAX;
 
 /// The other nodes of a cluster.
-#[doc(hidden)]
 pub trait Cluster: Send + Sync {
     /// Whether this node is the leader.
     fn leads(&self) -> bool;
@@ -41,7 +40,6 @@ pub trait Cluster: Send + Sync {
 
 /// What one node knows of a sign-in. It has no `Debug`, so that it cannot get into a log.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct SharedSignIn {
     /// The token that its clients send.
     pub token: String,

@@ -59,7 +59,6 @@ pub enum System {
 
 /// How the child process of a connection is run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PythonReader {
     /// What it reads.
     pub database: PythonDatabase,

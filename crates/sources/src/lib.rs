@@ -10,9 +10,7 @@
 //!
 //! Deliberately absent: the large libraries (see `lineate-connectors`), and checks of access (see `lineate-service`).
 
-#[doc(hidden)]
 pub mod bucket;
-#[doc(hidden)]
 pub mod commit;
 mod connection;
 mod files;
@@ -21,7 +19,6 @@ mod listing;
 mod messages;
 mod mirror;
 mod operations;
-#[doc(hidden)]
 pub mod reader;
 mod removals;
 mod replay;

@@ -73,8 +73,7 @@ impl Sources {
         }
     }
 
-    /// The `every` of a source that has none, if its connection needs another one than the usual default. Internal.
-    #[doc(hidden)]
+    /// The `every` of a source that has none, if its connection needs another one than the usual default.
     pub fn default_period(&self, project: &Name, connection: &Name) -> Option<&'static str> {
         // Queries of a warehouse cost money.
         self.connections.is_read_by_python(project, connection).then_some("1h")

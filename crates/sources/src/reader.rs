@@ -28,15 +28,13 @@ pub use lineate_state::{
 
 use crate::Connection;
 pub use crate::commit::SurveyNeed;
-#[doc(hidden)]
 pub use crate::messages::{LOCAL_TIME, with_local_times};
 
 /// How often a sleeping reader checks whether it should go on.
 const WAKE_PAUSE: Duration = Duration::from_millis(50);
 /// The shortest sleep, also while a caller waits for the source.
 const LEAST_SLEEP: Duration = Duration::from_secs(1);
-/// The most comparisons that expiring rows start in one period, since each reads the whole table. Internal.
-#[doc(hidden)]
+/// The most comparisons that expiring rows start in one period, since each reads the whole table.
 pub const EXPIRY_COMPARISONS: u32 = 10;
 /// How often a sleeping reader shows that it has not stalled.
 const HEARTBEAT: Duration = Duration::from_secs(30);
@@ -239,8 +237,7 @@ impl Sink {
         self.send(Event::Progress(progress))
     }
 
-    /// Says when the newest version of the table was written. Internal.
-    #[doc(hidden)]
+    /// Says when the newest version of the table was written.
     pub fn modified_at(&mut self, time: TimestampUs) -> Result<(), Failure> {
         self.send(Event::ModifiedAt(time))
     }
@@ -266,8 +263,6 @@ impl Sink {
     }
 
     /// Asks whether an unchanged table that was last `compared` at some time must be compared again, so that its rows do not expire.
-    /// Internal.
-    #[doc(hidden)]
     pub fn is_renewal_due(&mut self, compared: Option<TimestampUs>) -> Result<bool, Failure> {
         let Some(compared) = compared else { return Ok(false) };
         let age = DurationUs(self.now().0.saturating_sub(compared.0));
@@ -300,8 +295,7 @@ impl Sink {
     }
 
     /// Like [`Self::sleep`], but also ends once held rows were released after the table was last `compared`, if it ever was, or once
-    /// a row has expired that this comparison restored. Internal.
-    #[doc(hidden)]
+    /// a row has expired that this comparison restored.
     pub fn sleep_until_release(
         &mut self,
         duration: Duration,

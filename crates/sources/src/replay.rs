@@ -31,11 +31,10 @@ enum ReplayTarget<'r, 'a> {
 }
 
 impl Sources {
-    /// Reads what a source still has with the present definition, and repairs its view in one commit. Internal.
+    /// Reads what a source still has with the present definition, and repairs its view in one commit.
     ///
     /// # Errors
     /// The source does not run or cannot be read, rows could count twice, or this node does not lead. Then nothing is committed.
-    #[doc(hidden)]
     pub async fn replay(
         &self,
         node: &Node,

@@ -36,14 +36,10 @@ pub use model::{ArtifactDraft, Promote, RegisterModel};
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
 pub use reports::{Import, LinkDraft, RecordSource, RunEventDraft, StartRun};
-#[doc(hidden)]
 pub use row_erasure::TagsByEntity;
 pub use row_erasure::{DatasetErasure, ErasedSegment, HistoryErasure, RemainingRows, RowErasureStep};
-#[doc(hidden)]
 pub use row_erasure::{RemainingDataset, RowsOfOtherKeys};
-#[doc(hidden)]
 pub use row_table::{OldHashesErasure, RowTable, RowTableChange};
-#[doc(hidden)]
 pub use seen_fields::{FieldPresence, SeenFields};
 pub use source::SourceDraft;
 pub use source_step::{

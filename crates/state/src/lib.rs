@@ -34,7 +34,6 @@ mod state_hash;
 
 use lineate_types::TimestampUs;
 
-#[doc(hidden)]
 pub use apply::source::{PreparedStep, apply_step};
 pub use apply::{Answer, Parts, PreparedPart, PreparedWrite, Store, apply, apply_write};
 pub use error::{Error, Result};

@@ -8,7 +8,6 @@ use crate::{Error, RunNumber};
 /// The reason why a command was rejected. The command has changed nothing. Reasons that callers handle have their own
 /// variants.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// Any other reason, which callers only pass on.
     #[error("{message}")]

@@ -30,7 +30,6 @@ pub(crate) enum Shape {
 
 /// One bin, for people.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Bin {
     /// Such as `7`, `7 < x < 9` or `(others)`.
     pub label: String,
@@ -42,7 +41,6 @@ pub struct Bin {
 
 /// How many of some rows are missing, and how many are in each bin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Counts {
     /// The rows without a value.
     pub missing: u64,

@@ -13,7 +13,6 @@ const USUAL_PERCENT: usize = 98;
 
 /// How two counts in the same bins differ. A statistic is `None` if one side lacks what it needs.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-#[non_exhaustive]
 pub struct Drift {
     /// The greatest difference of the cumulative shares of ordered values, or of the shares of texts.
     pub distance: Option<f64>,

@@ -13,7 +13,6 @@ const DAY_US: i64 = 86_400_000_000;
 
 /// What the values of a column are compared as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     /// Integers that `int64` can hold.
     Integer,

@@ -16,7 +16,6 @@ mod kind;
 pub mod metrics;
 mod profile;
 pub mod ranking;
-#[doc(hidden)]
 pub mod reference;
 
 pub use bins::{Bin, Bins, Counts};

@@ -8,7 +8,6 @@ pub type Pair = (f64, f64);
 pub type Measured = Result<f64, &'static str>;
 
 /// Why there are no metrics of the label 1.
-#[doc(hidden)]
 pub const NOT_BINARY: &str =
     "it needs the classes 0 and 1; for others, expect `precision_macro`, `recall_macro` or `f1_macro`";
 /// Scores from here on predict the label 1.
@@ -20,7 +19,6 @@ const COUNTED_CLASSES: usize = 1_000_000;
 
 /// The precision, recall and F1 of a class, or their means over classes. A share of no rows is 0, as in scikit-learn.
 #[derive(Debug, Clone, Copy, PartialEq)]
-#[non_exhaustive]
 pub struct ClassMetrics {
     /// The share of the predictions of the class that are right.
     pub precision: f64,

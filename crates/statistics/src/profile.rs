@@ -28,7 +28,6 @@ pub struct Values {
 
 /// What the values of a column look like.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Profile {
     /// Its bins.
     pub bins: Bins,
@@ -44,8 +43,7 @@ pub struct Profile {
     pub range: Option<String>,
 }
 
-/// The counts, range and mean of a [`Profile`], in constant memory. Internal.
-#[doc(hidden)]
+/// The counts, range and mean of a [`Profile`], in constant memory.
 #[derive(Debug)]
 pub struct Summary {
     kind: Kind,

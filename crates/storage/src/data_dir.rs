@@ -122,8 +122,7 @@ pub fn available_bytes(path: &Path) -> Result<u64> {
     fs4::available_space(path).map_err(|source| Error::io("get the free space of", path, source))
 }
 
-/// The address that the last server of a directory has listened on. That server may have ended. Internal.
-#[doc(hidden)]
+/// The address that the last server of a directory has listened on. That server may have ended.
 pub fn last_address(path: &Path) -> Option<String> {
     let text = File::open(path.join(LOCK)).and_then(|mut lock| read_text(&mut lock)).ok()?;
     text.lines().find_map(|line| line.strip_prefix("address ")).map(str::to_owned)
@@ -307,8 +306,7 @@ impl DataDir {
         self.path.join(TMP)
     }
 
-    /// The directory of row files, which are only a cache. It is in `tmp`, so releases that do not know them delete them. Internal.
-    #[doc(hidden)]
+    /// The directory of row files, which are only a cache. It is in `tmp`, so releases that do not know them delete them.
     pub fn row_files_dir(&self) -> PathBuf {
         self.tmp_dir().join(ROW_FILES)
     }

@@ -9,7 +9,6 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 /// A storage error.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The disk or the quota is full. The write had no effect, and the store stays usable.
     #[error("the disk is full: could not {doing} {}; free some space and retry", path.display())]

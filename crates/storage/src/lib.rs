@@ -24,7 +24,6 @@ mod staging;
 mod unwinding;
 
 pub use clock_file::{ClockFile, ClockSetting};
-#[doc(hidden)]
 pub use data_dir::last_address;
 pub use data_dir::{
     DataDir, DiskUsage, OpenMode, available_bytes, children, is_world_accessible, make_directory,

@@ -22,8 +22,7 @@ use crate::{
 const STAGING: &str = "restoring";
 
 /// The lock of a data directory that has no store yet. A node holds it while it waits for its cluster, so that no store is restored
-/// there. Internal.
-#[doc(hidden)]
+/// there.
 #[derive(Debug)]
 pub struct WaitingLock(File);
 

@@ -14,7 +14,6 @@ const NOTICE_SHARE: u32 = 4;
 
 /// The end of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Expiry {
     /// Whether it is that of the authority. Otherwise it is the server's own, or an intermediate one.
     pub is_authority: bool,

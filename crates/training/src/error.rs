@@ -5,7 +5,6 @@ use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, TimestampUs};
 
 /// A training set cannot be created, read or verified.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The request is invalid.
     #[error("{0}")]

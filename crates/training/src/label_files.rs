@@ -10,7 +10,6 @@ use crate::{DatasetRequest, Error, RefreshWaiter, Result, Targets};
 
 /// What a request can say about its labels beside its first file.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct LabelOptions {
     /// The uploads with further labels and their paths, in order.
     pub further_files: Vec<(u64, String)>,
@@ -20,8 +19,7 @@ pub struct LabelOptions {
     pub split: Option<String>,
     /// The columns to compute from later rows.
     pub targets: Targets,
-    /// Waits for the scheduled refreshes that the labels need, unless the request names a snapshot. Internal.
-    #[doc(hidden)]
+    /// Waits for the scheduled refreshes that the labels need, unless the request names a snapshot.
     pub waiter: Option<Arc<dyn RefreshWaiter>>,
 }
 

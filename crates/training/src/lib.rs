@@ -56,23 +56,16 @@ pub use create::{DatasetReport, DatasetRequest, create, create_split, create_wit
 pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use label_files::LabelOptions;
-#[doc(hidden)]
 pub use leaks::{Certainty, Leak, LeakFinding, LeakReport, find_leaks};
-#[doc(hidden)]
 pub use located_rows::LocatedInDataset;
-#[doc(hidden)]
 pub use parts::{
     BegunParts, JoinedPart, Part, PartsRequest, PartsToCommit, Ticket, begin_parts, commit_parts, join_part,
     list_parts, refuse_parts, verify_part,
 };
-#[doc(hidden)]
 pub use preview::{Preview, PreviewLabels, PreviewPlan};
-#[doc(hidden)]
 pub use queries::is_query;
-#[doc(hidden)]
 pub use recall::recall_where_possible;
 pub use recall::{ChangedDataset, Corrections, Recall, Uncompared, recall, uncompared};
-#[doc(hidden)]
 pub use repeat::{
     Amendment, InputRead, InputVerdict, LoggedLookups, LookupComparison, LookupInput, LookupMode,
     RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows, visit_ranks_after,
@@ -81,15 +74,11 @@ pub use row_erasure::{
     ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
     finish_row_erasures, plan_erasure,
 };
-#[doc(hidden)]
 pub use row_erasure::{LocatedRows, erase_entities_with_sql, locate_rows, plan_erasure_with_sql};
 pub use rows::DatasetRows;
-#[doc(hidden)]
 pub use scheduled_reads::{RefreshWaiter, due_refreshes};
 pub use stored_file::DatasetFile;
 pub use targets::{Target, Targets};
-#[doc(hidden)]
 pub use uncorrected::equal_without_corrections;
-#[doc(hidden)]
 pub use unsearched_places::places_that_sweeps_miss;
 pub use verify::{ColumnCheck, FileCheck, VerifyReport, verify};

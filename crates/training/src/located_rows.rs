@@ -11,8 +11,7 @@ use lineate_types::Hash;
 
 use crate::{Error, Result, spine::StoredSpine};
 
-/// The rows of some entity keys in a training set. Internal.
-#[doc(hidden)]
+/// The rows of some entity keys in a training set.
 pub struct LocatedInDataset {
     /// The training set, as it was searched.
     pub dataset: DatasetState,

@@ -44,7 +44,6 @@ const NAMED_DATASETS: usize = 1_000;
 
 /// What an erasure of entity keys has removed, or would remove.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ErasureReport {
     /// The rows.
     pub rows: RowsOfKeys,
@@ -54,13 +53,10 @@ pub struct ErasureReport {
     pub unsearched: Vec<String>,
     /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found, about rows that
     /// can return, and about places that are not searched. Each has their project, unless it names none.
-    #[doc(hidden)]
     pub copies: Vec<(Option<Name>, String)>,
     /// Why models and copies may be missing, if they may.
-    #[doc(hidden)]
     pub incomplete: Option<String>,
     /// How many of the keys are kept out afterwards, because they are erased for good.
-    #[doc(hidden)]
     pub kept_out: u64,
 }
 
@@ -86,8 +82,7 @@ pub struct RowsOfDataset {
     pub rows: u64,
 }
 
-/// The plan of an erasure, with the rows that it counts. Internal.
-#[doc(hidden)]
+/// The plan of an erasure, with the rows that it counts.
 pub struct LocatedRows {
     /// The plan.
     pub plan: ErasureReport,
@@ -120,8 +115,7 @@ pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -
     plan_erasure_with_sql(node, None, keys, ErasureTerm::Ordinary, progress).await
 }
 
-/// Like [`plan_erasure`]. With a query engine, it leaves out what is behind a derived view that keeps the keys apart. Internal.
-#[doc(hidden)]
+/// Like [`plan_erasure`]. With a query engine, it leaves out what is behind a derived view that keeps the keys apart.
 pub async fn plan_erasure_with_sql(
     node: &Node,
     engine: Option<Arc<dyn SqlEngine>>,
@@ -132,11 +126,10 @@ pub async fn plan_erasure_with_sql(
     Ok(search(node, engine, keys, term, progress, Keeping::Counts).await?.plan)
 }
 
-/// Like [`plan_erasure_with_sql`], and the rows can be read afterwards. Internal.
+/// Like [`plan_erasure_with_sql`], and the rows can be read afterwards.
 ///
 /// # Errors
 /// Those of [`plan_erasure`].
-#[doc(hidden)]
 pub async fn locate_rows(
     node: &Node,
     engine: Option<Arc<dyn SqlEngine>>,
@@ -221,8 +214,7 @@ pub async fn erase_entities(
     erase_entities_with_sql(node, None, requester, keys, ErasureTerm::Ordinary, order, progress).await
 }
 
-/// Like [`erase_entities`], with the report of [`plan_erasure_with_sql`]. Internal.
-#[doc(hidden)]
+/// Like [`erase_entities`], with the report of [`plan_erasure_with_sql`].
 pub async fn erase_entities_with_sql(
     node: &Node,
     engine: Option<Arc<dyn SqlEngine>>,

@@ -35,8 +35,7 @@ impl DatasetRows {
         Self::all_or_sample(node, dataset)
     }
 
-    /// Like [`Self::new`], but opens the sample of a training set in parts. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::new`], but opens the sample of a training set in parts.
     pub fn all_or_sample(node: &Node, dataset: &DatasetState) -> Result<Self> {
         crate::removed_rows::refuse(dataset)?;
         let first = dataset

@@ -17,7 +17,7 @@ use crate::{Result, Targets, join::times_of, missing_refreshes::missing_refreshe
 /// How many missing periods a notice lists. Of more, it names the first and the last.
 const LISTED_PERIODS: usize = 3;
 
-/// Waits for schedules, which a server follows. Internal.
+/// Waits for schedules, which a server follows.
 pub trait RefreshWaiter: fmt::Debug + Send + Sync {
     /// Returns when the refreshes are made, or when they are no longer expected soon.
     ///
@@ -49,7 +49,7 @@ struct ScheduledRead {
     missing: BTreeMap<TimestampUs, u64>,
 }
 
-/// Returns all periods that are due in the views of a service and its targets, for labels that are not known yet. Internal.
+/// Returns all periods that are due in the views of a service and its targets, for labels that are not known yet.
 ///
 /// # Errors
 /// The service does not exist, or a target is invalid.

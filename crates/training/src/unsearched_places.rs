@@ -11,7 +11,7 @@ use lineate_node::{
 use lineate_state::catalog::{Catalog, sources::Origin};
 use lineate_types::{EntityDefinition, Name, ServiceDefinition, ServiceFeature, ViewDefinition};
 
-/// Returns the warnings for a request to erase some keys in a sweep, each with its project. Internal.
+/// Returns the warnings for a request to erase some keys in a sweep, each with its project.
 pub fn places_that_sweeps_miss(
     node: &Node,
     keys: &EntityKeys,

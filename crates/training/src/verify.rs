@@ -48,17 +48,15 @@ pub struct VerifyReport {
 }
 
 impl VerifyReport {
-    /// Since when the hashes of the files cover the rows. Internal.
-    #[doc(hidden)]
+    /// Since when the hashes of the files cover the rows.
     pub fn unchanged_since(&self) -> &'static str {
         if self.dataset.cleared_columns.is_some() { "the last erasure" } else { "they were stored" }
     }
 
-    /// Keeps a caller from taking a partial comparison for a whole one. A report of damage passes. Internal.
+    /// Keeps a caller from taking a partial comparison for a whole one. A report of damage passes.
     ///
     /// # Errors
     /// No problem was found, but columns were skipped.
-    #[doc(hidden)]
     pub fn refuse_skipped_columns(&self) -> Result<()> {
         match &self.skipped {
             Some(reason) if self.verified => Err(Error::ColumnsSkipped {

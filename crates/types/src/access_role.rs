@@ -82,8 +82,7 @@ impl GrantedRole {
         }
     }
 
-    /// Whether the role is about the whole store, and opens no project. Internal.
-    #[doc(hidden)]
+    /// Whether the role is about the whole store, and opens no project.
     pub const fn is_for_store(self) -> bool {
         matches!(self, Self::Backup | Self::Metrics)
     }
@@ -120,8 +119,7 @@ impl<'b, C> Decode<'b, C> for GrantedRole {
     }
 }
 
-/// Whether a name begins like that of a user or group of an identity provider: `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`. Internal.
-#[doc(hidden)]
+/// Whether a name begins like that of a user or group of an identity provider: `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`.
 pub fn is_signed_in_name(name: &str) -> bool {
     name.starts_with("user:") || name.starts_with("group:")
 }

@@ -20,7 +20,6 @@ pub enum EventIdentity {
 
 /// How the store computes the rows of a view. Callers cannot write to such a view.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Encode, Decode)]
-#[non_exhaustive]
 pub enum Computation {
     /// Aggregates over windows of events. They are computed when they are read, so the history of the view stays empty.
     #[n(0)]
@@ -205,8 +204,7 @@ pub struct EventCopy {
 }
 
 impl EventCopy {
-    /// The further columns of a copy with an identity, given its keys. In a tombstone, they have the key that its version names. Internal.
-    #[doc(hidden)]
+    /// The further columns of a copy with an identity, given its keys. In a tombstone, they have the key that its version names.
     pub fn named_keys(keys: &[crate::KeyColumn]) -> Vec<crate::KeyColumn> {
         let named = keys.iter().enumerate().map(|(position, key)| crate::KeyColumn {
             name: Name::new(format!("lineate_named_key_{position}")).expect("invariant: this is a name"),
@@ -234,20 +232,17 @@ impl Aggregate {
         self.over_all == Some(true)
     }
 
-    /// Its value, its filter and what it groups by, as far as it has them. Internal.
-    #[doc(hidden)]
+    /// Its value, its filter and what it groups by, as far as it has them.
     pub fn expressions(&self) -> impl Iterator<Item = &EventExpression> {
         self.value.iter().chain(&self.filter).chain(&self.by)
     }
 
-    /// How its window follows the time of a label or lookup. Internal.
-    #[doc(hidden)]
+    /// How its window follows the time of a label or lookup.
     pub fn bounds(&self) -> WindowBounds {
         WindowBounds { offset: self.offset.unwrap_or(DurationUs(0)), step: self.step, zone: self.step_zone }
     }
 
-    /// The first time of its window, for a label or lookup at a time. Internal.
-    #[doc(hidden)]
+    /// The first time of its window, for a label or lookup at a time.
     pub fn start(&self, at: TimestampUs) -> TimestampUs {
         if self.is_lifetime() { TimestampUs::MIN } else { self.bounds().start(at, self.window) }
     }
@@ -259,8 +254,7 @@ impl Aggregate {
             .then_some(DurationUs(self.window.0.saturating_add(self.bounds().greatest_lag().0)))
     }
 
-    /// How long lookups need each single event. Without a start, older events only count as a summary. Internal.
-    #[doc(hidden)]
+    /// How long lookups need each single event. Without a start, older events only count as a summary.
     pub fn horizon(&self) -> DurationUs {
         /// An event behind the summary has its key read again, so events that are a little late must not be.
         const DAY: DurationUs = DurationUs(86_400_000_000);
@@ -268,8 +262,7 @@ impl Aggregate {
         self.reach().unwrap_or(WindowBounds { offset: bounds.offset.max(DAY), ..bounds }.greatest_lag())
     }
 
-    /// Whether stores below level 11 cannot have it. Internal.
-    #[doc(hidden)]
+    /// Whether stores below level 11 cannot have it.
     pub fn needs_level_11(&self) -> bool {
         use AggregateFunction::{Avg, Count, Distinct, LastK, Max, Min, Percentile, Sum, Variance};
         let has_earlier_function = matches!(
@@ -279,8 +272,7 @@ impl Aggregate {
         !has_earlier_function || self.offset.is_some() || self.over_all.is_some()
     }
 
-    /// Whether stores below level 18 cannot have it, because of what it does with decimals. Internal.
-    #[doc(hidden)]
+    /// Whether stores below level 18 cannot have it, because of what it does with decimals.
     pub fn has_decimals_of_level_18(&self) -> bool {
         self.value.as_ref().is_some_and(|value| self.function.takes_since_level_18(&value.data_type))
             || self.by.as_ref().is_some_and(|by| matches!(by.data_type, DataType::Decimal { .. }))
@@ -338,14 +330,12 @@ impl AggregateFunction {
             || self.is_last_k()
     }
 
-    /// Whether it can have `by`. Internal.
-    #[doc(hidden)]
+    /// Whether it can have `by`.
     pub const fn takes_groups(self) -> bool {
         matches!(self, Self::Count | Self::Sum | Self::Avg | Self::Min | Self::Max)
     }
 
-    /// Whether values of a type are decimals that it does not take in stores below level 18. Internal.
-    #[doc(hidden)]
+    /// Whether values of a type are decimals that it does not take in stores below level 18.
     pub fn takes_since_level_18(self, values: &DataType) -> bool {
         let DataType::Decimal { precision, .. } = values else { return false };
         match self {

@@ -200,8 +200,7 @@ impl ViewDefinition {
         }
     }
 
-    /// See [`EventCopy::identity`]. Internal.
-    #[doc(hidden)]
+    /// See [`EventCopy::identity`].
     pub fn copy_identity(&self) -> Option<&[Name]> {
         self.copy()?.identity.as_deref()
     }
@@ -271,12 +270,10 @@ impl ViewDefinition {
         self.files.iter().fold(requested.clone(), FileOptions::or)
     }
 
-    /// The source of an event time that the store sets when it writes a row. Internal.
-    #[doc(hidden)]
+    /// The source of an event time that the store sets when it writes a row.
     pub const WRITE_TIME: &str = "lineate:write_time";
 
-    /// Whether its data has no event times. Internal.
-    #[doc(hidden)]
+    /// Whether its data has no event times.
     pub fn is_timeless(&self) -> bool {
         self.source_of(&self.event_time) == Some(Self::WRITE_TIME)
     }
@@ -366,7 +363,6 @@ pub struct ServiceFeature {
 /// What a list of keys returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum Pooling {
     /// A list with the value of each key.
     #[n(0)]
@@ -395,8 +391,7 @@ pub enum Pooling {
 }
 
 impl Pooling {
-    /// Those that `pool` can name. Internal.
-    #[doc(hidden)]
+    /// Those that `pool` can name.
     pub const POOLS: [Self; 7] =
         [Self::Avg, Self::Sum, Self::Min, Self::Max, Self::Distinct, Self::Mode, Self::Histogram];
 
@@ -408,8 +403,7 @@ impl Pooling {
         }
     }
 
-    /// The function of windows that has the same results. `None` for a list. Internal.
-    #[doc(hidden)]
+    /// The function of windows that has the same results. `None` for a list.
     pub const fn function(self) -> Option<AggregateFunction> {
         Some(match self {
             Self::List => return None,
@@ -424,14 +418,12 @@ impl Pooling {
         })
     }
 
-    /// Whether stores below level 17 cannot have it. Internal.
-    #[doc(hidden)]
+    /// Whether stores below level 17 cannot have it.
     pub const fn needs_level_17(self) -> bool {
         !matches!(self, Self::List | Self::Avg)
     }
 
-    /// Whether values of a type have decimals that it does not take in stores below level 18. Internal.
-    #[doc(hidden)]
+    /// Whether values of a type have decimals that it does not take in stores below level 18.
     pub fn takes_since_level_18(self, values: &DataType) -> bool {
         let single = if let DataType::List(element) = values { &**element } else { values };
         self.function().is_some_and(|function| function.takes_since_level_18(single))

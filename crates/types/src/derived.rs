@@ -62,8 +62,7 @@ impl Schedule {
         self.until.is_some_and(|until| until < time)
     }
 
-    /// The start of the period that contains a time. Internal.
-    #[doc(hidden)]
+    /// The start of the period that contains a time.
     pub fn period_of(&self, time: TimestampUs) -> TimestampUs {
         let elapsed = time.0.saturating_sub(self.since.map_or(0, |since| since.0));
         time.saturating_sub(DurationUs(elapsed.checked_rem_euclid(self.every.0).unwrap_or(0)))

@@ -7,7 +7,6 @@ use minicbor::{Decode, Encode};
 /// How files are read. What is not stated is found from their content, or refused if that is ambiguous.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct FileOptions {
     /// What separates the fields of CSV.
     #[n(0)]
@@ -46,10 +45,8 @@ pub struct FileOptions {
 
 impl FileOptions {
     /// The time format of days as spreadsheets count them.
-    #[doc(hidden)]
     pub const SERIAL_DATES: &str = "excel";
     /// Stands between a time format with `%y` and the first of its hundred years.
-    #[doc(hidden)]
     pub const SINCE: &str = " since ";
 
     /// Whether nothing is stated.
@@ -58,7 +55,6 @@ impl FileOptions {
     }
 
     /// Whether something is stated that releases before level 10 do not know.
-    #[doc(hidden)]
     pub fn needs_level_10(&self) -> bool {
         let is_new = |format: &String| format == Self::SERIAL_DATES || format.contains(Self::SINCE);
         [&self.encoding, &self.sheet, &self.date_and_time].iter().any(|text| text.is_some())
@@ -67,7 +63,6 @@ impl FileOptions {
     }
 
     /// The two names in [`Self::date_and_time`].
-    #[doc(hidden)]
     pub fn date_and_time_columns(&self) -> Option<(&str, &str)> {
         let (date, time) = self.date_and_time.as_deref()?.split_once(',')?;
         Some((date.trim(), time.trim()))

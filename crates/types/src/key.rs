@@ -62,7 +62,6 @@ pub struct EntityKey(#[cbor(with = "minicbor::bytes")] Vec<u8>);
 
 /// A key cannot be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum KeyError {
     /// The encoded key is too long.
     #[error("the entity key takes {bytes} bytes; at most {} are allowed", limits::KEY_BYTES)]

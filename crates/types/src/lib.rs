@@ -33,7 +33,6 @@ mod percent;
 mod period;
 mod piece_hasher;
 mod principal;
-#[doc(hidden)]
 pub mod program_version;
 mod revision;
 mod run_ref;
@@ -70,15 +69,12 @@ pub use past_time::PastTime;
 pub use peer_id::{ParsePeerIdError, PeerId};
 pub use percent::{PercentError, percent_decode};
 pub use period::{Period, PeriodFinder};
-#[doc(hidden)]
 pub use piece_hasher::PieceHasher;
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
 pub use revision::{DIVIDED_LENGTH, QUERY_WARNINGS, Revision, WIDE_QUOTIENTS};
 pub use run_ref::RunRef;
 pub use split::{SPLIT_COLUMN, SPLIT_PARTS};
 pub use time::{DurationUs, ParseTimeError, TimestampUs};
-#[doc(hidden)]
 pub use window_bounds::WindowBounds;
 pub use withdrawals::{Withdrawals, WithdrawnSpan};
-#[doc(hidden)]
 pub use zone::Zone;

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 /// A text is not percent-encoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PercentError {
     /// A `%` does not begin an encoded byte.
     #[error("a `%` in `{0}` is not followed by two hex digits; write % itself as %25")]

@@ -6,8 +6,7 @@ use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_ro
 
 use crate::{Hash, Hasher};
 
-/// Hashes one piece. All but the last must have the same size, a power of two from 1,024 on, so that each is a subtree of BLAKE3. Internal.
-#[doc(hidden)]
+/// Hashes one piece. All but the last must have the same size, a power of two from 1,024 on, so that each is a subtree of BLAKE3.
 #[derive(Debug)]
 pub struct PieceHasher {
     hasher: Hasher,

@@ -1,4 +1,4 @@
-//! The version by which this process names itself to operators and to other nodes. Internal.
+//! The version by which this process names itself to operators and to other nodes.
 //!
 //! The program adds its commit and its optional parts when it starts. If a library knew them, each commit would recompile all crates above
 //! it. The version is only shown: levels decide what a node can do.

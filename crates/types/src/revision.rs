@@ -7,16 +7,13 @@ use std::fmt;
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
-/// The comment at the end of a statement that gives its quotients 256 bits. An error names it if that could help. Internal.
-#[doc(hidden)]
+/// The comment at the end of a statement that gives its quotients 256 bits. An error names it if that could help.
 pub const WIDE_QUOTIENTS: &str = "/*+ wide */";
 
-/// The key in the metadata of the columns that are announced for a query. Each line of its value is a warning. Internal.
-#[doc(hidden)]
+/// The key in the metadata of the columns that are announced for a query. Each line of its value is a warning.
 pub const QUERY_WARNINGS: &str = "lineate.warnings";
 
-/// The warning about a quotient that can have had a fraction up to the sixth revision. A check with it is refused. Internal.
-#[doc(hidden)]
+/// The warning about a quotient that can have had a fraction up to the sixth revision. A check with it is refused.
 pub const DIVIDED_LENGTH: &str = "a length or a position in a list is divided as an integer here, so `/` drops the fraction; write `CAST(a AS DOUBLE) / b` to keep it, or cast the length to `BIGINT` to drop it";
 
 /// A revision of the rules by which views and services are read.
@@ -41,16 +38,13 @@ impl Revision {
     /// The revision of ad hoc queries and checks. New names and rules get it once the store has its level.
     pub const LATEST: Self = Self::SEVENTH;
     /// How the checker of a certificate reads the expressions of later revisions: like the first, but with the added SQL. No definition
-    /// has it. Internal.
-    #[doc(hidden)]
+    /// has it.
     pub const CHECKER: Self = Self(0);
-    /// The comment with which [`Self::for_checker`] begins an expression of the sixth revision or a later one. Internal.
-    #[doc(hidden)]
+    /// The comment with which [`Self::for_checker`] begins an expression of the sixth revision or a later one.
     pub const SINCE_SIXTH: &'static str = "/* since revision 6 */ ";
 
     /// The text to compile with [`Self::CHECKER`] for an expression of this revision. The checker compares numbers in JSON as the
-    /// definition does, so it needs to know both. Internal.
-    #[doc(hidden)]
+    /// definition does, so it needs to know both.
     pub fn for_checker(self, expression: &str) -> String {
         let comment = if self >= Self::SIXTH { Self::SINCE_SIXTH } else { "" };
         format!("{comment}{expression}")

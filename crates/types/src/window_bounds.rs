@@ -7,8 +7,7 @@ const WEEK_US: i64 = 7 * DAY_US;
 /// The Monday before 1970-01-01.
 const FIRST_MONDAY_US: i64 = -3 * DAY_US;
 
-/// How a window follows the time of a label or lookup. Neither of its bounds ever moves back. Internal.
-#[doc(hidden)]
+/// How a window follows the time of a label or lookup. Neither of its bounds ever moves back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WindowBounds {
     /// How long before that time it ends.

@@ -12,8 +12,7 @@ use crate::ViewDefinition;
 
 const DAY_US: i64 = 86_400_000_000;
 
-/// A time zone. Internal.
-#[doc(hidden)]
+/// A time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Zone {
     /// One whose clocks never change.

@@ -8,7 +8,6 @@ const MIB: u64 = 1024 * 1024;
 
 /// A store cannot be upgraded.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// The directory cannot be upgraded as it is.
     #[error("{0}")]

@@ -28,7 +28,6 @@ use crate::directory::{Content, LockedDirectory};
 
 /// What [`upgrade`] did.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Upgrade {
     /// The format that the store has now.
     pub format: u32,
@@ -40,7 +39,6 @@ pub struct Upgrade {
 
 /// What a store had when it was converted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Converted {
     /// The id of the new store.
     pub store_id: Uuid,

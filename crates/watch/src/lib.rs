@@ -19,7 +19,6 @@ mod log_position;
 pub mod models;
 mod monitor;
 mod pairs;
-#[doc(hidden)]
 pub mod parts;
 mod query;
 mod repairs;
@@ -35,11 +34,9 @@ use lineate_node::{Node, api::Freshness, sql::SqlEngine};
 use lineate_types::TimestampUs;
 
 pub use lineate_training::{Error, Result};
-#[doc(hidden)]
 pub use log_position::LogPosition;
 pub use monitor::{Distributions, OutputSeries, Outputs};
 pub use query::{plan_without_tables, query_warnings, views_read};
-#[doc(hidden)]
 pub use repairs::fits_in_place;
 pub use result::{CheckResult, Finding, State};
 pub use results::history;

@@ -5,8 +5,7 @@ use lineate_types::TimestampUs;
 const BEFORE_ORDINAL: &str = "`lineate check` names a prediction to explain (row ";
 const BEFORE_TIME: &str = " of those logged at ";
 
-/// Where a log has a row. Neither compaction nor the erasure of other rows changes it. Internal.
-#[doc(hidden)]
+/// Where a log has a row. Neither compaction nor the erasure of other rows changes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
     pub(crate) commit_time: TimestampUs,

@@ -61,11 +61,10 @@ pub(crate) async fn start(store: &Store, project: &Name, statement: &str) -> Res
     Ok(engine(store)?.run(of_project(project, statement)).await?)
 }
 
-/// Why the result of a query may not be what its author means. Internal.
+/// Why the result of a query may not be what its author means.
 ///
 /// # Errors
 /// Those of [`views_read`], or it drops a fraction that an earlier release kept. A check has no revision, and its result shows no warning.
-#[doc(hidden)]
 pub async fn query_warnings(store: &Store, project: &Name, statement: &str) -> Result<Vec<String>> {
     let planned = engine(store)?.plan(of_project(project, statement)).await?;
     let lines = planned.columns.metadata().get(QUERY_WARNINGS).into_iter().flat_map(|text| text.lines());

@@ -2,8 +2,7 @@
 
 use lineate_state::meta::{LoadState, Meta};
 
-/// Whether a later load is about the same period as `load`, and has no events that were still to come then. Internal.
-#[doc(hidden)]
+/// Whether a later load is about the same period as `load`, and has no events that were still to come then.
 pub fn fits_in_place(meta: &Meta, load: &LoadState, later: &LoadState) -> bool {
     let old = meta.event_times_of(load.history, &load.record);
     let new = meta.event_times_of(later.history, &later.record);

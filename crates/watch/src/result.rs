@@ -27,7 +27,6 @@ pub enum State {
 
 /// The result of a check, a monitor or a gate.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct CheckResult {
     /// The project.
     pub project: Name,
@@ -51,7 +50,6 @@ pub struct CheckResult {
 
 /// The outcome of a check, or of one of its parts.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// What it is about: a column, a slice or a setting. Empty for the whole check.
     pub column: String,
@@ -92,8 +90,7 @@ impl Finding {
     /// The statistic of the share of predictions that differ from training.
     pub(crate) const SKEW: &str = "skew";
 
-    /// Puts its example into the detail, for a caller who may read the rows. Internal.
-    #[doc(hidden)]
+    /// Puts its example into the detail, for a caller who may read the rows.
     #[must_use]
     pub fn with_example(mut self) -> Self {
         if let Some((detail, id)) = self.detail.as_mut().zip(self.example.take()) {

@@ -114,11 +114,10 @@ impl Watcher {
         Ok(result)
     }
 
-    /// What a monitor compares of a column at a time. `None` if there is nothing. Internal.
+    /// What a monitor compares of a column at a time. `None` if there is nothing.
     ///
     /// # Errors
     /// The cluster has no leader, or the training set or the log cannot be read.
-    #[doc(hidden)]
     pub async fn distributions(
         &self,
         node: &Node,
@@ -130,21 +129,19 @@ impl Watcher {
         monitor::distributions(node, &self.baselines, &defined.project, watch, column, at).await
     }
 
-    /// What the version that a monitor watches has predicted in its newest windows. Internal.
+    /// What the version that a monitor watches has predicted in its newest windows.
     ///
     /// # Errors
     /// The cluster has no leader, or the log cannot be read.
-    #[doc(hidden)]
     pub async fn outputs(&self, node: &Node, defined: &DefinedWatch) -> Result<monitor::Outputs> {
         let Watch::Monitor(watch) = &defined.watch else { return Ok(monitor::Outputs::default()) };
         monitor::outputs(node, &defined.project, watch).await
     }
 
-    /// The ids of the predictions that a monitor's findings for a window refer to, if the log still has them. Internal.
+    /// The ids of the predictions that a monitor's findings for a window refer to, if the log still has them.
     ///
     /// # Errors
     /// The cluster has no leader, or the log cannot be read.
-    #[doc(hidden)]
     pub async fn prediction_ids(
         &self,
         node: &Node,
@@ -157,11 +154,10 @@ impl Watcher {
     }
 
     /// Warnings for rows that are written to a view, if it is a log of predictions and a model is served other definitions than it
-    /// was trained on. Internal.
+    /// was trained on.
     ///
     /// # Errors
     /// The process cannot start a thread.
-    #[doc(hidden)]
     pub async fn redefined(
         &self,
         node: &Node,
@@ -171,17 +167,15 @@ impl Watcher {
         self.redefinitions.in_rows(node, view, rows).await
     }
 
-    /// Makes rows that callers wrote count as results, or not. At first they do not. Internal.
-    #[doc(hidden)]
+    /// Makes rows that callers wrote count as results, or not. At first they do not.
     pub fn trust_callers(&self, trusts: bool) {
         self.writers.trust_callers(trusts);
     }
 
-    /// Like [`history`](crate::history), with the rows of callers if they are trusted. Internal.
+    /// Like [`history`](crate::history), with the rows of callers if they are trusted.
     ///
     /// # Errors
     /// The cluster has no leader, or a segment is damaged.
-    #[doc(hidden)]
     pub async fn history(
         &self,
         node: &Node,

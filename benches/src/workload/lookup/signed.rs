@@ -7,13 +7,13 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use lineate_client::{Client, ConnectOptions, GrantToken, Granted, Token};
-use lineate_types::{AccessRole, DurationUs, GrantedRole, Name};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
 };
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use lineate_client::{Client, ConnectOptions, GrantToken, Granted, Token};
+use lineate_types::{AccessRole, DurationUs, GrantedRole, Name};
 use serde_json::{Value, json};
 
 use super::{

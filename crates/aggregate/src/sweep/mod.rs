@@ -42,7 +42,6 @@ pub struct Sweep {
 
 /// Some of the aggregates. Those of a large key are computed apart, so that a window without a start does not make the others read
 /// all of its events at once.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     /// All of them.
@@ -75,26 +74,22 @@ impl Sweep {
     }
 
     /// Only computes a part from now on. In the end, each aggregate must have got the same labels in the same order.
-    #[doc(hidden)]
     pub fn select(&mut self, part: Part) {
         (self.part, self.cover) = (part, part.cover(&self.inputs));
     }
 
     /// The part that is computed.
-    #[doc(hidden)]
     pub fn part(&self) -> Part {
         self.part
     }
 
     /// The event times in its windows for some ascending labels, and between them.
-    #[doc(hidden)]
     #[inline]
     pub fn reach(&self, labels: &[i64]) -> Range<i64> {
         self.cover.map_or(0..0, |cover| cover.times(labels))
     }
 
     /// Like [`Slices::bytes_per_label`], for the part that is computed.
-    #[doc(hidden)]
     pub fn sliced_bytes(&self) -> Option<usize> {
         self.inputs.iter().filter(|input| self.part.has(input)).map(InputSweep::sliced_bytes).sum()
     }

@@ -17,8 +17,7 @@ use super::{
     shape::Shape,
 };
 
-/// Builds one tree after the other. Internal.
-#[doc(hidden)]
+/// Builds one tree after the other.
 pub struct TreeBuilder<'a> {
     shape: &'a Shape,
     folding: Folding,

@@ -9,8 +9,7 @@ use super::shape::Shape;
 /// Events are often late by hours, and one behind the fold has its part read again. So a large key keeps the rows of this long.
 const RECENT_US: i64 = 86_400_000_000;
 
-/// How many rows make a key large, and how many its parts have. Internal.
-#[doc(hidden)]
+/// How many rows make a key large, and how many its parts have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartSizes {
     /// A key with more rows in its windows is large.
@@ -23,8 +22,7 @@ pub struct PartSizes {
     pub recent: usize,
 }
 
-/// What trees prepare for at some moment. Internal.
-#[doc(hidden)]
+/// What trees prepare for at some moment.
 #[derive(Debug, Clone)]
 pub struct Folding {
     /// Earlier events are in no window that has a start.

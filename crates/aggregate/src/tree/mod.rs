@@ -42,12 +42,9 @@ use self::{fold::Fold, leaf::Version, lookup::Lookup, parts::FoldParts, root::Ro
 use crate::{Error, Result};
 
 pub use batch::EventBatch;
-#[doc(hidden)]
 pub use builder::TreeBuilder;
-#[doc(hidden)]
 pub use folding::{Folding, PartSizes};
 pub use lookup::Value;
-#[doc(hidden)]
 pub use parts::OutdatedPart;
 pub use shape::Shape;
 
@@ -92,8 +89,7 @@ impl EventTree {
     }
 
     /// Offers all rows of another tree. Returns false if this one cannot have them all: the other has folded some, or one is behind a
-    /// fold without parts. Internal.
-    #[doc(hidden)]
+    /// fold without parts.
     pub fn absorb(&mut self, shape: &Shape, other: &Self) -> bool {
         let mut has_all = other.fold.is_none();
         other.root.for_each_row(&shape.layout, &mut |row| {
@@ -123,7 +119,6 @@ impl EventTree {
     }
 
     /// For about how many events [`Self::read`] takes time, because no summary answers for them. This takes logarithmic time.
-    #[doc(hidden)]
     pub fn uncounted_events(&self, shape: &Shape, at: TimestampUs) -> u64 {
         let (layout, root) = (&shape.layout, &self.root);
         if matches!(root, Root::Small(_)) {
@@ -148,10 +143,9 @@ impl EventTree {
         self.fold.take_if(|fold| fold.end <= before.0);
     }
 
-    /// Drops or folds the rows that lookups no longer need. Returns whether a further call would fold more. Internal.
+    /// Drops or folds the rows that lookups no longer need. Returns whether a further call would fold more.
     ///
     /// Reads stay exact from [`Self::answers_from`] on, unless a row was offered [behind a fold](Self::is_behind_fold) without parts.
-    #[doc(hidden)]
     pub fn tidy(&mut self, shape: &Shape, folding: &Folding) -> bool {
         if !shape.has_lifetime {
             self.expire(shape, TimestampUs(folding.windows_from));
@@ -186,38 +180,32 @@ impl EventTree {
 
     /// Whether a row with an event time may be a version of an event that was folded. The tree cannot take it, and must be built anew
     /// unless it [has parts](Self::has_parts).
-    #[doc(hidden)]
     pub fn is_behind_fold(&self, event_time: TimestampUs) -> bool {
         self.fold.is_some() && event_time < self.oldest
     }
 
-    /// Whether the fold is large enough to have parts. Internal.
-    #[doc(hidden)]
+    /// Whether the fold is large enough to have parts.
     pub fn has_parts(&self) -> bool {
         self.parts().is_some()
     }
 
-    /// How many rows it has, with those in parts. Internal.
-    #[doc(hidden)]
+    /// How many rows it has, with those in parts.
     pub fn rows(&self, shape: &Shape) -> u64 {
         self.root.len(&shape.layout) as u64 + self.parts().map_or(0, |(parts, _)| parts.rows_from(i64::MIN))
     }
 
-    /// The parts that must be replaced before the upcoming lookups: they lack late rows, or the bound of a window is in them. Internal.
-    #[doc(hidden)]
+    /// The parts that must be replaced before the upcoming lookups: they lack late rows, or the bound of a window is in them.
     pub fn outdated_parts(&self, folding: &Folding) -> Vec<OutdatedPart> {
         self.parts().map(|(parts, end)| parts.outdated(folding, end)).unwrap_or_default()
     }
 
-    /// Whether it is quicker to build the tree anew than to replace the parts that lack late rows. Internal.
-    #[doc(hidden)]
+    /// Whether it is quicker to build the tree anew than to replace the parts that lack late rows.
     pub fn is_mostly_outdated(&self) -> bool {
         self.parts().is_some_and(|(parts, _)| parts.are_mostly_outdated())
     }
 
     /// Replaces outdated parts, unless they have changed since. `folded` must come from [`TreeBuilder::for_part`], with all rows that
-    /// had their times when [`Self::outdated_parts`] returned them. Internal.
-    #[doc(hidden)]
+    /// had their times when [`Self::outdated_parts`] returned them.
     pub fn replace_part(&mut self, shape: &Shape, part: &OutdatedPart, folded: Self) {
         if let Some(fold) = &mut self.fold {
             fold.replace_part(shape, part, folded.fold.map_or_else(|| Fold::new(shape), |new| *new));
@@ -225,7 +213,6 @@ impl EventTree {
     }
 
     /// The earliest time of a lookup for which the fold is right.
-    #[doc(hidden)]
     #[inline]
     pub fn answers_from(&self) -> TimestampUs {
         self.fold.as_ref().map_or(TimestampUs::MIN, |fold| TimestampUs(fold.settled))

@@ -23,8 +23,7 @@ const ROWS_PER_READ: u64 = 16_384;
 /// So many outdated ranges are always read singly.
 const FEW_RANGES: u64 = 8;
 
-/// Neighbouring parts of a fold that must be read again. Internal.
-#[doc(hidden)]
+/// Neighbouring parts of a fold that must be read again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutdatedPart {
     /// Their event times.

@@ -174,21 +174,18 @@ impl Shape {
         }
     }
 
-    /// The same shape with other sizes of parts. Internal.
-    #[doc(hidden)]
+    /// The same shape with other sizes of parts.
     #[must_use]
     pub fn with_part_sizes(self, sizes: PartSizes) -> Self {
         Self { sizes, ..self }
     }
 
-    /// How many rows make a key large, and how many its parts have. Internal.
-    #[doc(hidden)]
+    /// How many rows make a key large, and how many its parts have.
     pub fn part_sizes(&self) -> PartSizes {
         self.sizes
     }
 
-    /// The positions of the aggregates for which even a large key keeps each event, because no summary answers them. Internal.
-    #[doc(hidden)]
+    /// The positions of the aggregates for which even a large key keeps each event, because no summary answers them.
     pub fn unsummarized(&self) -> Vec<usize> {
         let features = self
             .inputs
@@ -199,8 +196,7 @@ impl Shape {
         positions
     }
 
-    /// A shape for reading the same trees without some aggregates with `by`, given by their positions. Internal.
-    #[doc(hidden)]
+    /// A shape for reading the same trees without some aggregates with `by`, given by their positions.
     #[must_use]
     pub fn without_maps(&self, positions: &[usize]) -> Self {
         let mut inputs = self.inputs.clone();
@@ -226,15 +222,13 @@ impl Shape {
         row + row / 8 + node.div_ceil(LEAF_ROWS * 3 / 4) + indexes.sum::<usize>()
     }
 
-    /// Estimates the memory for one event in a part of a large key, without the parts that keep their rows. Internal.
-    #[doc(hidden)]
+    /// Estimates the memory for one event in a part of a large key, without the parts that keep their rows.
     pub fn bytes_per_folded_event(&self) -> usize {
         let histograms = self.inputs.iter().filter(|input| input.needs.histogram).count();
         self.bytes_per_part(false).div_ceil(self.sizes.part) + histograms * HISTOGRAM_BYTES / 2
     }
 
     /// Estimates the memory for the events of a key that only windows without a start reach. Zero if all windows have a start.
-    #[doc(hidden)]
     pub fn bytes_per_fold(&self) -> usize {
         if self.has_lifetime { self.bytes_per_part(true) } else { 0 }
     }

@@ -317,8 +317,7 @@ impl Handle {
         self.shared.gate.applied_index()
     }
 
-    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far. Never waits. Internal.
-    #[doc(hidden)]
+    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far. Never waits.
     pub fn is_between_commands(&self) -> bool {
         self.shared.gate.is_between_commands()
     }
@@ -343,8 +342,7 @@ impl Handle {
         self.shared.gate.counts()
     }
 
-    /// How often this peer had reads confirmed since the driver was started: by a quorum while it led, otherwise by the leader. Internal.
-    #[doc(hidden)]
+    /// How often this peer had reads confirmed since the driver was started: by a quorum while it led, otherwise by the leader.
     pub fn read_confirmations(&self) -> u64 {
         self.shared.gate.confirmations()
     }

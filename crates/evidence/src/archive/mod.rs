@@ -36,8 +36,7 @@ pub const LEAK_SCRIPTS: [(&str, &str); 2] =
     [("leaks.py", include_str!("leaks.py")), ("hashes.py", include_str!("hashes.py"))];
 /// What these scripts also need for a training set with aggregates.
 pub const WINDOWS_SCRIPT: (&str, &str) = ("windows.py", include_str!("windows.py"));
-/// What they need for expressions. Internal.
-#[doc(hidden)]
+/// What they need for expressions.
 pub const SQL_SCRIPT: (&str, &str) = ("added_sql.py", include_str!("added_sql.py"));
 const PAGE: &str = include_str!("page/page.html");
 const STYLE: &str = include_str!("page/page.css");

@@ -9,11 +9,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lineate_os::Directory;
 use aws_lc_rs::{
     rand::{SecureRandom, SystemRandom},
     signature::{Ed25519KeyPair, KeyPair},
 };
+use lineate_os::Directory;
 
 use crate::{Error, Result, note::is_signed};
 

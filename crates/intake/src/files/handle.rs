@@ -52,11 +52,10 @@ impl ForeignFile {
         Ok(Self::new(name.into(), Content::Disk { file, length }))
     }
 
-    /// Like [`Self::open_as`], for a file that others can change. Reading fails if its content is not the one that was hashed. Internal.
+    /// Like [`Self::open_as`], for a file that others can change. Reading fails if its content is not the one that was hashed.
     ///
     /// # Errors
     /// Those of [`Self::open_as`].
-    #[doc(hidden)]
     pub fn open_hashed(hashed: Arc<HashedFile>, name: &str) -> Result<Self> {
         let (file, _) = open_regular(hashed.path(), name)?;
         Ok(Self::new(name.into(), Content::Hashed { file, hashed }))

@@ -29,8 +29,7 @@ const PIECE_BYTES: u64 = 8 * 1024 * 1024;
 /// The size of all files that are hashed together. Their checksums take 64 MiB then.
 const MOST_BYTES: u64 = 256 * 1024 * 1024 * 1024;
 
-/// A file on a disk, with the hash of the content that it had. Internal.
-#[doc(hidden)]
+/// A file on a disk, with the hash of the content that it had.
 #[derive(Debug)]
 pub struct HashedFile {
     path: PathBuf,

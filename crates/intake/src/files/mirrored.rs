@@ -9,8 +9,7 @@ use crate::Intake;
 
 impl Intake {
     /// Returns the same intake for a file of a mirrored folder. The source sets missing created times later, and also the columns that
-    /// are taken from `time_of_source`, which get a placeholder here. Internal.
-    #[doc(hidden)]
+    /// are taken from `time_of_source`, which get a placeholder here.
     #[must_use]
     pub fn for_mirror(self, time_of_source: &str) -> Self {
         let placeholder: ArrayRef =

@@ -25,7 +25,6 @@ const UNORDERED_DOMAIN: &str = "lineate 2026 unordered table v1";
 const ROW_BYTES: usize = limits::INTAKE_COLUMN_BYTES;
 
 /// Whether the order of rows is part of the identity of a table.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowOrder {
     /// A later row can replace an earlier one.
@@ -37,7 +36,6 @@ pub enum RowOrder {
 impl ForeignFile {
     /// Hashes the rows of an Arrow stream or of lines of typed JSON. Returns `None` for other files, if `is_cancelled` returns true, and
     /// if the rows cannot be read, which loading them reports.
-    #[doc(hidden)]
     pub fn table_identity(&self, order: RowOrder, is_cancelled: &dyn Fn() -> bool) -> Option<Hash> {
         match self.format().ok()? {
             FileFormat::ArrowStream => catch_panic(|| of_batches(self, order, is_cancelled)).ok()?,

@@ -183,7 +183,6 @@ impl Packing {
 impl ForeignFile {
     /// The hash that a compressed file has once it is unpacked. Returns `None` for other files, if `is_cancelled` returns true, and if
     /// it cannot be unpacked, which loading it reports.
-    #[doc(hidden)]
     pub fn unpacked_hash(&self, is_cancelled: &dyn Fn() -> bool) -> Option<Hash> {
         let packing = Packing::of(self).ok().filter(|packing| packing.compression.is_some())?;
         let mut bytes = Packing { encoding: None, ..packing }.open(&self.without_progress()).ok()?;

@@ -36,7 +36,6 @@ impl Intake {
 
     /// Returns the same intake for a source, whose producer can change its schema at any time. A struct can have further fields or lack
     /// some, and files can lack features. The notices tell the check of the source what may have been renamed.
-    #[doc(hidden)]
     #[must_use]
     pub fn allowing_schema_changes(self) -> Self {
         let dialect = Dialect { allows_schema_changes: true, ..self.dialect().as_ref().clone() };
@@ -78,7 +77,6 @@ impl Intake {
     ///
     /// # Errors
     /// The workbook is damaged, or lacks the sheet.
-    #[doc(hidden)]
     pub fn sheet_used(&self, file: &ForeignFile) -> Result<Option<String>> {
         let Some(stated) = &self.dialect().stated.sheet else { return Ok(None) };
         file.naming(|| {
@@ -92,7 +90,6 @@ impl Intake {
     ///
     /// # Errors
     /// The workbook is damaged, lacks the stated sheet, or has several and none is stated.
-    #[doc(hidden)]
     pub fn sheet_read(&self, file: &ForeignFile) -> Result<Option<String>> {
         file.naming(|| {
             let (packing, stated) = (Packing::of(file)?, self.dialect().stated.sheet.as_deref());

@@ -75,7 +75,6 @@ pub struct Inferred {
 
 /// What was found out about the files beside the view.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Findings {
     /// The options that were stated, and those that the files have shown.
     pub options: FileOptions,
@@ -83,11 +82,9 @@ pub struct Findings {
     pub warnings: Vec<String>,
     /// What tells the rows apart, if they are raw events.
     pub identity: Option<InferredIdentity>,
-    /// Whether the rows are versions, each of which is valid until the next one. Internal.
-    #[doc(hidden)]
+    /// Whether the rows are versions, each of which is valid until the next one.
     pub is_history: bool,
-    /// Whether the event times begin local days, although the options have no zone. Internal.
-    #[doc(hidden)]
+    /// Whether the event times begin local days, although the options have no zone.
     pub lacks_zone_of_days: bool,
 }
 
@@ -188,11 +185,10 @@ pub fn infer_without_keys(
     infer_view(files, (known, Lacking::Keys), options, on_progress)
 }
 
-/// Like [`infer_with`], for a table with one row for each key, in which no column says when a row happened. Internal.
+/// Like [`infer_with`], for a table with one row for each key, in which no column says when a row happened.
 ///
 /// # Errors
 /// The same, or a key has several rows.
-#[doc(hidden)]
 pub fn infer_without_times(
     files: &[ForeignFile],
     known: &Known,

@@ -275,8 +275,7 @@ pub(super) fn is_birth(name: &str) -> bool {
     has_any(name, &["dob", "birth", "birthdate", "birthday", "born"])
 }
 
-/// Whether a name is probably that of a date or time other than a birth. Internal.
-#[doc(hidden)]
+/// Whether a name is probably that of a date or time other than a birth.
 pub fn is_point_in_time(name: &str) -> bool {
     has_any(name, &TIMES) && !is_birth(name) && !suggests_length(name) && !has_word(name, "zone")
 }

@@ -1,4 +1,4 @@
-//! Finds values inside nested data by paths such as `data.items.0.price`. Internal.
+//! Finds values inside nested data by paths such as `data.items.0.price`.
 //!
 //! At each level, the field with the longest matching name wins, so names can contain dots. A number selects an element of an array.
 //! The value is null below a null, and beyond the end of an array.

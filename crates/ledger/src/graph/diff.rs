@@ -110,16 +110,14 @@ impl Differ {
         })
     }
 
-    /// Sets another limit than [`limits::DIFF_NODES`]. Internal.
-    #[doc(hidden)]
+    /// Sets another limit than [`limits::DIFF_NODES`].
     #[must_use]
     pub const fn with_limit(mut self, limit: usize) -> Self {
         self.limit = limit;
         self
     }
 
-    /// Whether a walk has stopped at the limit. Then ancestors are missing, and shared ones can be listed for one side. Internal.
-    #[doc(hidden)]
+    /// Whether a walk has stopped at the limit. Then ancestors are missing, and shared ones can be listed for one side.
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off && self.a.id != self.b.id
     }
@@ -138,8 +136,7 @@ impl Differ {
         Ok(is_done)
     }
 
-    /// Like [`Self::advance`], for a caller that guides the walks, and asks [`Self::is_cut_off`] afterwards. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::advance`], for a caller that guides the walks, and asks [`Self::is_cut_off`] afterwards.
     pub fn advance_with(&mut self, graph: &Graph, most: usize, advance: &mut Advance<'_>) -> Result<bool> {
         let walks = self.walkers.iter_mut().zip(&mut self.counts).zip([A, B]);
         for (place, ((walking, (nodes, edges)), side)) in walks.enumerate() {

@@ -53,8 +53,7 @@ impl Graph {
         slots.into_iter().flatten().filter_map(move |slot| self.entry_at(*slot))
     }
 
-    /// Returns the entries of the links and erasures about a view, in log order. Internal.
-    #[doc(hidden)]
+    /// Returns the entries of the links and erasures about a view, in log order.
     pub fn about_view(&self, view: &Hash) -> impl Iterator<Item = Entry> {
         let slots = self.slot(view).and_then(|slot| self.about_views.get(&slot));
         slots.into_iter().flatten().filter_map(move |slot| self.entry_at(*slot))

@@ -176,7 +176,6 @@ impl Graph {
     }
 
     /// The edges to other records within the first `size` entries, in the order of [`Graph::edges`], and then the learned ones.
-    #[doc(hidden)]
     pub fn relations(&self, id: Hash, direction: Direction, size: u64) -> impl Iterator<Item = Relation> {
         let mut next = self.slot(&id).map(|slot| (slot, self.first_edge(slot, direction)));
         let edges = std::iter::from_fn(move || {

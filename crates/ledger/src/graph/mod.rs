@@ -31,12 +31,9 @@ mod walk;
 pub use at::At;
 pub use diff::{Diff, Differ};
 pub use learned::LinkEdge;
-#[doc(hidden)]
 pub use learned::Relation;
 pub use node::{Node, counted, grouped};
-#[doc(hidden)]
 pub use totals::WalkTotals;
-#[doc(hidden)]
 pub use walk::Extent;
 pub use walk::{Cursor, Direction, WalkEdge, WalkNode, WalkOptions, WalkPage, Walker};
 
@@ -264,8 +261,7 @@ impl Graph {
         self.slot(&id).is_some()
     }
 
-    /// Returns true for a record of access, and for an agent that only such records name. Internal.
-    #[doc(hidden)]
+    /// Returns true for a record of access, and for an agent that only such records name.
     pub fn is_about_access(&self, id: Hash) -> bool {
         let Some(slot) = self.slot(&id) else { return false };
         match self.kind_at(slot) {

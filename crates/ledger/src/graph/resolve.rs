@@ -32,8 +32,6 @@ impl Graph {
     }
 
     /// Returns all versions of a name, oldest first. Unlike [`Graph::resolve`], it does not compare an unknown name with all others.
-    /// Internal.
-    #[doc(hidden)]
     pub fn versions_of(&self, kind: NodeKind, project: &Name, name: &Name) -> Vec<Node> {
         self.titles.named(kind, project, name).iter().map(|(_, slot)| self.node_at(*slot)).collect()
     }

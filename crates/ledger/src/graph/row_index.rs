@@ -26,8 +26,7 @@ pub(super) struct RowIndex {
 }
 
 impl Graph {
-    /// Like [`Self::relations`] down from a view, without its loads and seals and the records that only describe it. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::relations`] down from a view, without its loads and seals and the records that only describe it.
     pub fn readers_of_view(&self, view: Hash, size: u64) -> Vec<Relation> {
         let Some(view) = self.slot(&view) else { return Vec::new() };
         let recorded = self.row_index.readers.get(&view).into_iter().flatten();
@@ -44,16 +43,14 @@ impl Graph {
         recorded.chain(learned).filter_map(relation).collect()
     }
 
-    /// The loads, seals and collections with rows of a view that a run or a link names as an input. Internal.
-    #[doc(hidden)]
+    /// The loads, seals and collections with rows of a view that a run or a link names as an input.
     pub fn named_rows_of_view(&self, view: Hash, size: u64) -> Vec<Hash> {
         let named = self.slot(&view).and_then(|view| self.row_index.named_rows.get(&view));
         let named = named.into_iter().flatten().filter(|rows| self.is_within(**rows, size));
         named.map(|rows| self.at_slot(*rows).id).collect()
     }
 
-    /// Some loads and seals of a view, which together lead to every record that has any of its loads or seals as an input. Internal.
-    #[doc(hidden)]
+    /// Some loads and seals of a view, which together lead to every record that has any of its loads or seals as an input.
     pub fn rows_leading_to_all_users(&self, view: Hash, size: u64) -> Vec<Hash> {
         let Some(view) = self.slot(&view) else { return Vec::new() };
         let mut users = BTreeSet::new();
@@ -72,8 +69,7 @@ impl Graph {
         leading
     }
 
-    /// The views of a plain load, seal or collection. `None` for any other record. Internal.
-    #[doc(hidden)]
+    /// The views of a plain load, seal or collection. `None` for any other record.
     pub fn views_of_plain_rows(&self, rows: Hash) -> Option<Vec<Hash>> {
         let rows = self.slot(&rows).filter(|rows| self.is_plain(*rows))?;
         Some(self.views_of_rows(rows).into_iter().map(|view| self.at_slot(view).id).collect())

@@ -7,8 +7,7 @@ use lineate_types::{Hash, Name};
 use super::{Direction, Graph, Node, Slot};
 use crate::record::{Kind, Role};
 
-/// The records that a walk has reached, each in one group. Internal.
-#[doc(hidden)]
+/// The records that a walk has reached, each in one group.
 #[derive(Debug, Clone, Default)]
 pub struct WalkTotals {
     marks: BTreeMap<Hash, &'static str>,

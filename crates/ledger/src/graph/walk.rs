@@ -131,8 +131,7 @@ pub struct WalkEdge {
 }
 
 impl WalkEdge {
-    /// Whether no record states it. Internal.
-    #[doc(hidden)]
+    /// Whether no record states it.
     pub fn is_unrecorded(&self) -> bool {
         self.link.is_some_and(|link| link.record == self.from)
     }
@@ -264,8 +263,7 @@ pub struct Walker {
     outline: Option<Outline>,
 }
 
-/// How much of a record a walk has reached. Internal.
-#[doc(hidden)]
+/// How much of a record a walk has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Extent {
     /// A view or service is only reached for some of its rows, so its other rows and their readers are not.
@@ -355,11 +353,10 @@ impl Walker {
     }
 
     /// Lets a walk down start at further records, too. All pages must add the same ones. A cursor that has counted none goes on without
-    /// them. Internal.
+    /// them.
     ///
     /// # Errors
     /// [`Error::Malformed`] if the cursor has counted another number of them.
-    #[doc(hidden)]
     pub fn also_from(mut self, graph: &Graph, records: &[Hash]) -> Result<Self> {
         let Cursor { direction, size, steps, further_starts, .. } = self.cursor;
         if direction == Direction::Up || (steps > 0 && further_starts.is_none()) {
@@ -396,54 +393,46 @@ impl Walker {
     }
 
     /// The number of entries that the walk covers.
-    #[doc(hidden)]
     pub const fn size(&self) -> u64 {
         self.cursor.size
     }
 
-    /// Marks a walk that has just begun as one along all dependencies. Its cursors keep the mark. Internal.
-    #[doc(hidden)]
+    /// Marks a walk that has just begun as one along all dependencies. Its cursors keep the mark.
     #[must_use]
     pub const fn along_all_dependencies(mut self) -> Self {
         self.cursor.all_dependencies = Some(true);
         self
     }
 
-    /// Whether it has the mark of [`Self::along_all_dependencies`]. Internal.
-    #[doc(hidden)]
+    /// Whether it has the mark of [`Self::along_all_dependencies`].
     pub const fn has_all_dependencies(&self) -> bool {
         self.cursor.all_dependencies.is_some()
     }
 
-    /// Whether a record was reached so far, also on an earlier page. Internal.
-    #[doc(hidden)]
+    /// Whether a record was reached so far, also on an earlier page.
     pub fn has_reached(&self, graph: &Graph, id: &Hash) -> bool {
         graph.slot(id).is_some_and(|slot| self.visited.contains(slot))
     }
 
-    /// Whether all of a record was reached so far. Internal.
-    #[doc(hidden)]
+    /// Whether all of a record was reached so far.
     pub fn has_whole(&self, graph: &Graph, id: &Hash) -> bool {
         graph.slot(id).is_some_and(|slot| self.whole.contains(slot))
     }
 
     /// Lets a walk that has just begun count its records instead of listing them. Its only page has the first record and the views, and no
-    /// edges. Records with different `marks` are counted apart. Internal.
-    #[doc(hidden)]
+    /// edges. Records with different `marks` are counted apart.
     pub fn count_only(&mut self, marks: BTreeMap<Hash, &'static str>) {
         self.totals = Some(WalkTotals::new(marks));
     }
 
-    /// What a finished walk has counted, if it [only counts](Self::count_only). Internal.
-    #[doc(hidden)]
+    /// What a finished walk has counted, if it [only counts](Self::count_only).
     pub fn take_totals(&mut self) -> Option<WalkTotals> {
         self.totals.take()
     }
 
     /// Lets a walk up that has just begun leave out the members of collections, and most other loads, seals and collections. It keeps a path
     /// to each view, training set, model and withdrawn load. If it leaves out any, its last page is [limited](WalkPage::depth_limited). Its
-    /// cursors cannot be resumed. Internal.
-    #[doc(hidden)]
+    /// cursors cannot be resumed.
     pub fn stop_at_collections(&mut self, graph: &Graph) {
         self.outline = self.starts.front().map(|start| graph.outline(*start, self.cursor.size));
     }
@@ -455,7 +444,6 @@ impl Walker {
     }
 
     /// Like [`Self::advance`], with a guide. If the graph has no edge to a neighbour, the first one to it is shown as an inferred link.
-    #[doc(hidden)]
     pub fn advance_with(&mut self, graph: &Graph, most: usize, guide: &mut Guide<'_>) -> bool {
         for _ in 0..most {
             match self.step(graph, guide) {

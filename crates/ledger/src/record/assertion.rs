@@ -60,14 +60,11 @@ impl Assertion {
     pub const ROW_REMOVAL: &str = "row_removal";
     /// The predicate of an assertion that an entity of the project was removed. The value names it.
     pub const ENTITY_REMOVAL: &str = "entity_removal";
-    /// The predicate of a request to erase rows of the project before a deadline. The value is the order. Internal.
-    #[doc(hidden)]
+    /// The predicate of a request to erase rows of the project before a deadline. The value is the order.
     pub const ERASURE_REQUEST: &str = "erasure_request";
-    /// The predicate of an order to erase keys of the project for good. The value is the order. Internal.
-    #[doc(hidden)]
+    /// The predicate of an order to erase keys of the project for good. The value is the order.
     pub const EXCLUSION: &str = "exclusion";
-    /// The predicate of an order to admit such keys again. The value is the order. Internal.
-    #[doc(hidden)]
+    /// The predicate of an order to admit such keys again. The value is the order.
     pub const ADMISSION: &str = "admission";
     /// The predicate of an assertion that a service version was retired.
     pub const RETIREMENT: &str = "retirement";

@@ -23,7 +23,6 @@ pub use json::json;
 pub use openlineage::{DetailsOf, RunDetails, openlineage, openlineage_name, uuid_like};
 pub use prov::prov_json;
 pub use record::{RecordContext, record, sealed_text};
-#[doc(hidden)]
 pub use totals::totals;
 pub use tree::{FoldedTree, folded_tree, tree};
 

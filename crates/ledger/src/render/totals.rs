@@ -6,8 +6,7 @@ use crate::graph::{Node, WalkPage, WalkTotals, counted};
 /// The most lines with totals.
 const MOST_GROUPS: usize = 50;
 
-/// Renders the page and the totals of a walk that has [only counted](crate::graph::Walker::count_only), nearest records first. Internal.
-#[doc(hidden)]
+/// Renders the page and the totals of a walk that has [only counted](crate::graph::Walker::count_only), nearest records first.
 pub fn totals(walk: &WalkPage, mut totals: WalkTotals, context: RenderContext<'_>) -> String {
     let single = |node: &Node| match (context.note)(node.id) {
         Some(note) => format!("{node}  {note}"),

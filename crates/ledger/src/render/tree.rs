@@ -13,7 +13,6 @@ use crate::graph::WalkPage;
 
 /// A tree in which a line can stand for many nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FoldedTree {
     /// The text, which ends with a line break.
     pub text: String,

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use lineate_state::catalog::{Catalog, Change, ChangedAnswers, Plan};
 use lineate_types::{DurationUs, Name};
 
-/// Can refuse a plan, given the catalog that it was made for. It is asked for each attempt, whatever the intent, on a blocking thread. Internal.
-#[doc(hidden)]
+/// Can refuse a plan, given the catalog that it was made for. It is asked for each attempt, whatever the intent, on a blocking thread.
 pub type PlanGuard = Arc<dyn Fn(&Catalog, &Plan) -> lineate_replica::Result<()> + Send + Sync>;
 
-/// What to do with a plan. Internal.
-#[doc(hidden)]
+/// What to do with a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Intent {
     /// Only return it.

@@ -22,15 +22,12 @@ pub use records::{
     ForeignMetadata, ImportRequest, Imported, LinkRequest, ModelRequest, Promoted, PromotionRequest,
     RunEventRequest, RunRequest, SourceRequest, TriedGate, Versioned,
 };
-#[doc(hidden)]
 pub use rows::ErasureTerm;
 pub use rows::{
     CountedRows, EntityKeys, Filled, FilledSource, FilledValues, LoadFile, LoadReport, LoadRequest,
     LoadWithOptions, LoadedFile, PlannedLoad, RowsOfView, UploadInfo,
 };
-#[doc(hidden)]
 pub use rows::{FeatureDrift, KeyTest, ValueDrift};
-#[doc(hidden)]
 pub use sources::{Content, Envelope, Messages, RowHistory, RowTiming, SourceState, SourceStatus};
 pub use status::{AcceptedClock, Fault, FileStatus, NodeStatus, ObjectStatus, StoreCheck, Unfinished};
 

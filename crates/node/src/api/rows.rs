@@ -43,8 +43,7 @@ pub struct LoadWithOptions {
     request: LoadRequest,
     pub(crate) options: FileOptions,
     pub(crate) once: Option<String>,
-    /// What the request says about earlier labels. `None` leaves that to the view. Internal.
-    #[doc(hidden)]
+    /// What the request says about earlier labels. `None` leaves that to the view.
     pub past: Option<Past>,
 }
 
@@ -55,8 +54,7 @@ impl LoadWithOptions {
         Self { once: name, ..self }
     }
 
-    /// Says what the load does to earlier labels. `None` leaves that to the view. Internal.
-    #[doc(hidden)]
+    /// Says what the load does to earlier labels. `None` leaves that to the view.
     #[must_use]
     pub fn with_past(self, past: Option<Past>) -> Self {
         Self { past, ..self }
@@ -97,7 +95,6 @@ pub struct LoadFile {
 
 /// What a load would do to a view version, and to those that share its rows. Current values are those that a lookup returns now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PlannedLoad {
     /// The view version.
     pub view: String,
@@ -118,16 +115,15 @@ pub struct PlannedLoad {
     /// For each feature, the number of current values that would change, if any would.
     pub changed_values: BTreeMap<String, u64>,
     /// `None` for a view of events, and if no row would be loaded.
-    #[doc(hidden)]
     pub drift: Option<ValueDrift>,
     /// What would be left out, renamed or converted.
     pub notices: Vec<Notice>,
 }
 
-/// Says whether a key is in some set. Internal.
+/// Says whether a key is in some set.
 pub type KeyTest = dyn Fn(&EntityKey) -> bool + Send + Sync;
 
-/// How far a load would move the current values of a whole view. Internal.
+/// How far a load would move the current values of a whole view.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ValueDrift {
     /// The keys that have a current row, or an expired one that the load replaces.
@@ -143,7 +139,6 @@ pub struct ValueDrift {
 }
 
 /// How far a load would move the current values of a feature, in millionths. A statistic is `None` if one side lacks what it needs.
-/// Internal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FeatureDrift {
     /// The feature.
@@ -156,7 +151,6 @@ pub struct FeatureDrift {
 
 /// How features were set in rows that a view has.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FilledValues {
     /// The view version of the copies.
     pub view: String,
@@ -205,7 +199,7 @@ pub struct FilledSource {
 /// Entity keys, by the project and the name of their entity.
 pub type EntityKeys = BTreeMap<(Name, Name), BTreeSet<EntityKey>>;
 
-/// How long an erasure keeps new rows of its keys out. Internal.
+/// How long an erasure keeps new rows of its keys out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErasureTerm {
     /// Rows from after the erasure are accepted.

@@ -27,8 +27,7 @@ pub enum Content {
     Unreadable(Vec<(String, Option<Bytes>)>),
 }
 
-/// What a table had of a row before. It tells old rows of an erased key from new ones. Internal.
-#[doc(hidden)]
+/// What a table had of a row before. It tells old rows of an erased key from new ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RowHistory {
     /// Nothing that the reader knows of.
@@ -44,8 +43,7 @@ pub enum RowHistory {
     Surveyed,
 }
 
-/// When a row keeps the created time that it states, instead of getting the time of its envelope. Internal.
-#[doc(hidden)]
+/// When a row keeps the created time that it states, instead of getting the time of its envelope.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RowTiming {
     /// Always.
@@ -77,8 +75,7 @@ pub struct Envelope {
     pub schema: Option<Arc<str>>,
     /// Whether it is a row that a version of a Delta table adds, and that replaces none.
     pub is_inserted: bool,
-    /// Whether it deletes a state that may be dated ahead, and its Delta table has no earlier row of that key. Internal.
-    #[doc(hidden)]
+    /// Whether it deletes a state that may be dated ahead, and its Delta table has no earlier row of that key.
     pub ends_earlier_states: bool,
     /// What its table had of it before.
     pub history: RowHistory,

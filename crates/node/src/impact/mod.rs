@@ -104,7 +104,6 @@ pub struct Reached {
 
 /// What a column of a view depends on.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ColumnTrace {
     /// The links that definitions and fills state, nearest first.
     pub steps: Vec<ColumnStep>,
@@ -116,7 +115,6 @@ pub struct ColumnTrace {
 
 /// A column of a view depends on a column of another one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct ColumnStep {
     /// The view.
     pub view: ViewId,
@@ -201,8 +199,7 @@ impl Impact {
         self.readers.contains(record)
     }
 
-    /// Whether the walk has reached a load. A walk from a view does not list the loads of the views that it reaches. Internal.
-    #[doc(hidden)]
+    /// Whether the walk has reached a load. A walk from a view does not list the loads of the views that it reaches.
     pub fn has_load(&self, load: &LoadState) -> bool {
         self.reached.contains_key(&load.record)
             || (self.has_all_rows_of_views && self.views.contains_key(&load.view))

@@ -17,8 +17,7 @@ use lineate_types::{Hash, Name, TimestampUs, ViewDefinition};
 
 use crate::Result;
 
-/// The writes that a record of offsets describes. Internal.
-#[doc(hidden)]
+/// The writes that a record of offsets describes.
 #[derive(Debug)]
 pub struct StreamedRows {
     /// The project of the view.
@@ -35,11 +34,10 @@ pub struct StreamedRows {
     pub others: Vec<Hash>,
 }
 
-/// Returns `None` unless the record is the source of a seal. Internal.
+/// Returns `None` unless the record is the source of a seal.
 ///
 /// # Errors
 /// The record of a seal is damaged.
-#[doc(hidden)]
 pub fn streamed_from(meta: &Meta, source: Hash) -> Result<Option<StreamedRows>> {
     let ledger = meta.ledger();
     if ledger.entry(&source).is_none_or(|entry| entry.kind != Kind::Source) {

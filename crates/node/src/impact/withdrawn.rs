@@ -97,8 +97,7 @@ impl WithdrawalImpact {
         self.loads.contains(record)
     }
 
-    /// The records that are withdrawn, or that withdrawn rows have reached. Internal.
-    #[doc(hidden)]
+    /// The records that are withdrawn, or that withdrawn rows have reached.
     pub fn marked(&self) -> BTreeSet<Hash> {
         self.loads.iter().chain(self.reached.keys()).copied().collect()
     }

@@ -14,7 +14,6 @@ use crate::{Error, Result};
 
 /// The service versions that were retired, or would be.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RetiredServices {
     /// Their titles, oldest first.
     pub titles: Vec<String>,

@@ -117,8 +117,7 @@ impl Node {
         AccessHandle { node: self }
     }
 
-    /// Records who reads governed projects. Internal.
-    #[doc(hidden)]
+    /// Records who reads governed projects.
     #[inline]
     pub fn read_recorder(&self) -> &ReadRecorder {
         &self.inner.read_recorder
@@ -218,14 +217,10 @@ impl Node {
         self.tasks().work(|_| change(node)).await
     }
 
-    /// Internal.
-    #[doc(hidden)]
     pub fn replica(&self) -> &Replica {
         &self.inner.replica
     }
 
-    /// Internal.
-    #[doc(hidden)]
     pub fn observations(&self) -> &Observations {
         &self.inner.observations
     }

@@ -62,8 +62,7 @@ impl ReadRecorder {
     }
 
     /// The governed projects that have shared views with an object, if it is a version of a service or of a training set. Locks the
-    /// state. Internal.
-    #[doc(hidden)]
+    /// state.
     pub fn governed_owners(&self, object: &str) -> BTreeSet<Name> {
         if self.0.callers.governed().is_empty() {
             return BTreeSet::new();

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Node, Result, sql::SqlEngine};
 
-/// The refreshes of one schedule that a reader needs. A schedule makes them in order, so a time describes them. Internal.
+/// The refreshes of one schedule that a reader needs. A schedule makes them in order, so a time describes them.
 #[derive(Debug, Clone, Copy)]
 pub struct NeededRefreshes {
     /// The history of the derived view.
@@ -19,7 +19,7 @@ pub struct NeededRefreshes {
     pub until: TimestampUs,
 }
 
-/// The needed periods that a schedule has neither refreshed nor skipped; at least one. Internal.
+/// The needed periods that a schedule has neither refreshed nor skipped; at least one.
 #[derive(Debug, Clone)]
 pub struct Backlog {
     /// The view version that the leader refreshes.
@@ -40,10 +40,9 @@ struct DuePeriods {
 }
 
 impl Refresher {
-    /// Returns what is left of some needed refreshes. A view that has lost its schedule has nothing left. Internal.
+    /// Returns what is left of some needed refreshes. A view that has lost its schedule has nothing left.
     ///
     /// Only the leader knows the periods that were skipped after the last refresh. Other nodes ask [`Backlog::will_be_skipped`].
-    #[doc(hidden)]
     pub fn backlogs(&self, node: &Node, needed: &[NeededRefreshes]) -> Vec<Backlog> {
         let now = node.time().now();
         let meta = node.meta().read();

@@ -203,8 +203,7 @@ impl ErasedKeyFilter {
     }
 }
 
-/// The derived views of some keys' entities that copy their keys, so that a refresh can tell when an erased one is back. Internal.
-#[doc(hidden)]
+/// The derived views of some keys' entities that copy their keys, so that a refresh can tell when an erased one is back.
 pub async fn views_leaving_out_erased_keys(
     node: &Node,
     engine: &Arc<dyn SqlEngine>,

@@ -37,16 +37,13 @@ use crate::{
     api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
     sql::SqlEngine,
 };
-#[doc(hidden)]
 pub use backlog::{Backlog, NeededRefreshes};
 use change::HistoryChange;
-#[doc(hidden)]
 pub use erased_keys::views_leaving_out_erased_keys;
 use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
 pub use queries::{ONLY_KEPT_ROWS, plan_queries, plan_queries_revising};
 use skipped::SkippedPeriods;
-#[doc(hidden)]
 pub use skipped::period_at_risk;
 use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};
 
@@ -153,17 +150,15 @@ impl Refresher {
         Err(Error::Query { kind: ErrorKind::Invalid, why })
     }
 
-    /// Says which periods the schedule of a view has recently skipped, and why. Internal.
-    #[doc(hidden)]
+    /// Says which periods the schedule of a view has recently skipped, and why.
     pub fn skipped_periods(&self, node: &Node, view: &ViewDefinition) -> Option<String> {
         self.skipped.report(view.history, Instant::now()).or_else(|| skipped::stored_report(node, view))
     }
 
-    /// Says why the schedule of a view skips its [`period_at_risk`]. `None` if it does not. Any node can tell. Internal.
+    /// Says why the schedule of a view skips its [`period_at_risk`]. `None` if it does not. Any node can tell.
     ///
     /// # Errors
     /// A query cannot be started.
-    #[doc(hidden)]
     pub async fn reason_to_skip(
         &self,
         node: &Node,
@@ -185,7 +180,6 @@ impl Refresher {
     /// # Errors
     /// A node runs an earlier release, or a refresh fails. Those before it stay. If its query is at fault, the views that do not read its
     /// view are brought up to date first.
-    #[doc(hidden)]
     pub async fn refresh_outdated(
         &self,
         context: &RefreshContext,
@@ -234,7 +228,6 @@ impl Refresher {
     ///
     /// # Errors
     /// They do not exist or are withdrawn already, or a node runs an earlier release.
-    #[doc(hidden)]
     pub async fn withdraw(
         &self,
         node: &Node,

@@ -22,8 +22,7 @@ use crate::{
     sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine, WRONG_VALUES},
 };
 
-/// Begins a warning about a query that reaches beyond the retention of an input. Internal.
-#[doc(hidden)]
+/// Begins a warning about a query that reaches beyond the retention of an input.
 pub const ONLY_KEPT_ROWS: &str = "the query sees only the last";
 
 /// Returns a definition file with the plans of its queries, ready to be planned or applied.
@@ -39,8 +38,7 @@ pub async fn plan_queries(
     Ok(plan_queries_revising(node, engine, file, revising).await?.0)
 }
 
-/// Like [`plan_queries`]. Also returns what the query of each view probably does not mean as it is written. Internal.
-#[doc(hidden)]
+/// Like [`plan_queries`]. Also returns what the query of each view probably does not mean as it is written.
 pub async fn plan_queries_revising(
     node: &Node,
     engine: &Arc<dyn SqlEngine>,

@@ -82,7 +82,7 @@ pub(super) fn stored_report(node: &Node, view: &ViewDefinition) -> Option<String
     ))
 }
 
-/// The start of the present period of a view, if it has no refresh since then and an input has lost rows to a retention. Internal.
+/// The start of the present period of a view, if it has no refresh since then and an input has lost rows to a retention.
 pub fn period_at_risk(node: &Node, view: &ViewDefinition) -> Option<TimestampUs> {
     let schedule = view.derived()?.schedule?;
     let now = node.time().now();

@@ -1,4 +1,4 @@
-//! Says how far sources are, and what may be wrong with them (`docs/design/sources.md`). Internal.
+//! Says how far sources are, and what may be wrong with them (`docs/design/sources.md`).
 //!
 //! `lineate-sources` runs their tasks and commits their rows. It does that with the parts of the write path that [`write`](self::write) exports.
 
@@ -46,8 +46,7 @@ pub struct SourcesHandle<'a> {
 }
 
 impl Node {
-    /// The sources of views. Internal.
-    #[doc(hidden)]
+    /// The sources of views.
     pub fn sources(&self) -> SourcesHandle<'_> {
         SourcesHandle { node: self }
     }

@@ -8,8 +8,6 @@
 pub(crate) mod copy_fills;
 pub(crate) mod low_priority;
 pub(crate) mod running;
-/// Internal.
-#[doc(hidden)]
 pub mod seen_fields;
 pub(crate) mod slots;
 pub(crate) mod sources;

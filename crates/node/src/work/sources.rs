@@ -13,8 +13,7 @@ pub struct Observation {
     pub behind: Option<u64>,
     /// All that the source had at this time of day is committed.
     pub complete_until: Option<TimestampUs>,
-    /// When the newest file of a mirrored folder, or the newest version of a Delta table, was written. Internal.
-    #[doc(hidden)]
+    /// When the newest file of a mirrored folder, or the newest version of a Delta table, was written.
     pub modified_at: Option<TimestampUs>,
     /// Whether it has committed rows or rejected messages.
     pub has_written: bool,
@@ -41,9 +40,8 @@ impl Observation {
     }
 }
 
-/// What the tasks of all sources have seen. Internal.
+/// What the tasks of all sources have seen.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Observations {
     by_view: Mutex<BTreeMap<(Name, Name), Observation>>,
     /// The rows that they have written, and the metrics have not counted yet.

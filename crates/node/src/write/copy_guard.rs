@@ -28,8 +28,7 @@ use crate::{Error, Result};
 /// How often copies are prepared before the request fails.
 const ATTEMPTS: usize = 4;
 
-/// Guards the attempts to copy rows into one view version. Internal.
-#[doc(hidden)]
+/// Guards the attempts to copy rows into one view version.
 pub struct CopyGuard {
     pub(super) replica: Replica,
     principal: Principal,

@@ -10,9 +10,8 @@ use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, View
 
 use crate::{Error, Result};
 
-/// A view version that gets the rows written to its view. Internal.
+/// A view version that gets the rows written to its view.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Receiver {
     pub view: ViewDefinition,
     /// `None` for the version that the caller named.
@@ -21,9 +20,8 @@ pub struct Receiver {
     pub second_keys: Vec<Name>,
 }
 
-/// A version that gets rows without having been asked for. Internal.
+/// A version that gets rows without having been asked for.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct EarlierVersion {
     view: String,
     /// The name without the version, which stands for the newest one.
@@ -32,11 +30,10 @@ pub struct EarlierVersion {
 }
 
 /// The view versions that get the rows written to a view: the one that was asked for, then earlier ones in use. One that never
-/// had a row is not in use: definitions are often changed until the first rows come. Internal.
+/// had a row is not in use: definitions are often changed until the first rows come.
 ///
 /// # Errors
 /// There is no such view; the message suggests the nearest name.
-#[doc(hidden)]
 pub fn receivers(replica: &Replica, project: Option<&Name>, view: &VersionedName) -> Result<Vec<Receiver>> {
     let mut receivers: Vec<Receiver> = {
         let meta = replica.meta();

@@ -99,9 +99,8 @@ pub struct Pusher {
     past: Option<Past>,
 }
 
-/// A view version that gets the rows. Internal.
+/// A view version that gets the rows.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Target {
     pub view: ViewDefinition,
     pub intake: Intake,
@@ -123,8 +122,7 @@ pub struct Push {
 }
 
 impl Push {
-    /// The rows for the version that was asked for, in its stored columns. Internal.
-    #[doc(hidden)]
+    /// The rows for the version that was asked for, in its stored columns.
     pub fn rows(&self) -> Option<&RecordBatch> {
         self.write.parts.first().map(|part| part.rows.batch())
     }
@@ -179,8 +177,7 @@ impl Pusher {
         }
     }
 
-    /// Says what the push does to earlier labels. `None` leaves that to the view. Internal.
-    #[doc(hidden)]
+    /// Says what the push does to earlier labels. `None` leaves that to the view.
     #[must_use]
     pub fn with_past(self, past: Option<Past>) -> Self {
         Self { past, ..self }
@@ -198,15 +195,13 @@ impl Pusher {
     }
 
     /// Returns a pusher for a batch that has just arrived. In a view without times, its rows count from now. So the batches of a stream
-    /// keep their order, even if they are prepared in another one. Internal.
-    #[doc(hidden)]
+    /// keep their order, even if they are prepared in another one.
     #[must_use]
     pub fn for_next_batch(&self) -> Self {
         Self { received: Some(self.replica.commands.now()), ..self.clone() }
     }
 
-    /// The version that was asked for. Internal.
-    #[doc(hidden)]
+    /// The version that was asked for.
     pub fn view(&self) -> Option<&ViewDefinition> {
         self.targets.first().map(|target| &target.view)
     }
@@ -289,11 +284,10 @@ impl Pusher {
     }
 
     /// Encodes the step of a source, with the canonical rows for each version, and those for the view with its rejected messages. Returns
-    /// `None` if that is too large for a command. Internal.
+    /// `None` if that is too large for a command.
     ///
     /// # Errors
     /// This node does not lead, or the rules were changed.
-    #[doc(hidden)]
     pub async fn prepare_step(
         &self,
         rows: Vec<RecordBatch>,

@@ -8,8 +8,7 @@ use lineate_segment::segment::SegmentInfo;
 use lineate_state::rows::History;
 use lineate_types::{TimestampUs, ViewDefinition};
 
-/// The event times at which erasures of second keys may have taken replaced versions from a view. The bounds are inclusive. Internal.
-#[doc(hidden)]
+/// The event times at which erasures of second keys may have taken replaced versions from a view. The bounds are inclusive.
 pub struct RevivalPeriods(Vec<(TimestampUs, TimestampUs)>);
 
 impl RevivalPeriods {

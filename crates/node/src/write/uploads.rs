@@ -105,8 +105,7 @@ struct PartialFile {
 }
 
 impl Uploads {
-    /// Where a replay keeps its temporary files, and the reserve of that disk. Internal.
-    #[doc(hidden)]
+    /// Where a replay keeps its temporary files, and the reserve of that disk.
     pub fn directory_for_replays(&self) -> (PathBuf, DiskReserve) {
         (self.directory.clone(), self.reserve.clone())
     }
@@ -351,8 +350,6 @@ impl Upload {
     }
 
     /// Opens the file under the name that its client knows. Unlike with [`Self::path`], what is read always has the hash of the upload.
-    /// Internal.
-    #[doc(hidden)]
     pub fn open(&self, name: &str) -> lineate_intake::Result<ForeignFile> {
         match &self.in_place {
             Some(file) => ForeignFile::open_hashed(file.clone(), name),

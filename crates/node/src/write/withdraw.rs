@@ -56,8 +56,7 @@ impl WithdrawRequest {
     }
 }
 
-/// All loads of a view that has no other rows. Internal.
-#[doc(hidden)]
+/// All loads of a view that has no other rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AllLoads {
     /// One load of each command, by its commit time.

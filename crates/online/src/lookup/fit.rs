@@ -14,15 +14,13 @@ const MIB: f64 = 1024.0 * 1024.0;
 const MERGE_WAIT: Duration = Duration::from_secs(10);
 
 impl Online {
-    /// What to tell an operator if keys that have not expired were left out of the hot table. Internal.
-    #[doc(hidden)]
+    /// What to tell an operator if keys that have not expired were left out of the hot table.
     pub fn memory_warning(&self) -> Option<String> {
         let now = self.present().at;
         self.advice().filter(|_| self.hot().tables().iter().any(|table| table.lacks_live_keys(now)))
     }
 
-    /// Whether every table is filled, and has all keys that have not expired. Internal.
-    #[doc(hidden)]
+    /// Whether every table is filled, and has all keys that have not expired.
     pub fn has_all_in_memory(&self) -> bool {
         let now = self.present().at;
         let is_filled = |table: &Table| table.coverage(|coverage| coverage.has_begun() && !coverage.is_new());
@@ -30,8 +28,7 @@ impl Online {
     }
 
     /// Like [`Self::memory_warning`], for the writer of a load, if services read its rows. Their size is estimated. If it depends on their
-    /// keys whether they fit, this waits some seconds for them to be merged. Internal.
-    #[doc(hidden)]
+    /// keys whether they fit, this waits some seconds for them to be merged.
     pub async fn memory_warning_of_load(&self, commit_time: TimestampUs) -> Option<String> {
         let (advice, now, ranges) = (self.advice()?, self.present().at, self.nodes.filled_ranges());
         let (mut changed, mut surely_loaded, mut loaded, mut held) = (Vec::new(), 0, 0, 0);

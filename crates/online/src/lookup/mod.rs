@@ -403,8 +403,7 @@ impl Online {
             || self.row_files.as_ref().is_some_and(|files| files.has_removed_rows(&self.replica.rows()))
     }
 
-    /// Releases the segments with erased rows that hot tables keep, by emptying these. For a node whose fills have ended. Internal.
-    #[doc(hidden)]
+    /// Releases the segments with erased rows that hot tables keep, by emptying these. For a node whose fills have ended.
     pub fn release_erased(&self) {
         if self.hot().has_erased() {
             self.hot().restart();

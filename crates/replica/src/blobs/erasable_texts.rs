@@ -133,11 +133,10 @@ impl ErasableTexts {
         Ok((erasable.commitment().0, write(lease, std::iter::once(&erasable))?))
     }
 
-    /// Like [`Self::store_alone`], for several texts of one command. Internal.
+    /// Like [`Self::store_alone`], for several texts of one command.
     ///
     /// # Errors
     /// Returns the errors of `store`.
-    #[doc(hidden)]
     pub fn store_together(&self, lease: &Lease, texts: &[Vec<u8>]) -> Result<(Vec<Hash>, TextBlob)> {
         let erasable = texts.iter().map(|text| Ok(SealedText::new(random_salt()?, text.as_slice())?));
         let erasable: Vec<SealedText> = erasable.collect::<Result<_>>()?;
@@ -267,11 +266,9 @@ impl ErasableTexts {
 
     /// Copies the referenced texts of several blobs to one, in the order of their commitments. Returns the blobs that it replaces. One that
     /// lacks a text is left out, so that it can still be repaired. Call this only while [new texts are blocked](Self::block_new_texts).
-    /// Internal.
     ///
     /// # Errors
     /// Returns an error if the new blob cannot be written.
-    #[doc(hidden)]
     pub fn pack(&self, lease: &Lease, inputs: &[(Hash, Vec<Hash>)]) -> Result<Vec<RewrittenBlob>> {
         let mut packed = Texts::new();
         let mut replaced: Vec<(Hash, u32)> = Vec::new();

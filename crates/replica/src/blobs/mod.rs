@@ -131,8 +131,7 @@ impl Blobs {
     }
 
     /// Keeps files for a backup or a hot table, even if nothing refers to them any more. Until this returns, a pin or the lock of the rows
-    /// must protect them. Internal.
-    #[doc(hidden)]
+    /// must protect them.
     pub fn keep(&self, files: Arc<BTreeSet<Hash>>) -> KeptBlobs {
         self.collector.keep(files)
     }
@@ -183,8 +182,7 @@ impl Blobs {
         self.reserve.grant(bytes).map(|_| ())
     }
 
-    /// Whether the disk has `bytes` free, for caches. Unlike [`Self::check_space_for`], it frees nothing. Internal.
-    #[doc(hidden)]
+    /// Whether the disk has `bytes` free, for caches. Unlike [`Self::check_space_for`], it frees nothing.
     pub fn has_spare_space(&self, bytes: u64) -> bool {
         self.reserve.has_spare(bytes)
     }

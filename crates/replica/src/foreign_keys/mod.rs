@@ -58,8 +58,7 @@ pub(crate) struct Condition {
 }
 
 impl ForeignKey {
-    /// Stands for every key of the entity, in a message that cannot be searched. No encoded key is empty. Internal.
-    #[doc(hidden)]
+    /// Stands for every key of the entity, in a message that cannot be searched. No encoded key is empty.
     pub const ANY: &[u8] = &[];
 
     /// The key of a view, in these columns of other rows.
@@ -80,15 +79,13 @@ impl ForeignKey {
         self.columns.iter().map(|(field, _)| field).chain(condition).chain(searched)
     }
 
-    /// Whether it is searched for in rejected messages. These can be large, and each can have many keys. Internal.
-    #[doc(hidden)]
+    /// Whether it is searched for in rejected messages. These can be large, and each can have many keys.
     pub fn is_in_messages(&self) -> bool {
         self.search.is_some()
     }
 
     /// Returns the same key, for a caller that only wants some encoded keys, if it knows them. Messages are then searched faster, and fewer
-    /// are beyond the limits. Internal.
-    #[doc(hidden)]
+    /// are beyond the limits.
     #[must_use]
     pub fn narrowed_to<'k>(&self, keys: Option<impl Iterator<Item = &'k [u8]>>) -> Self {
         match self.search.as_ref().zip(keys) {

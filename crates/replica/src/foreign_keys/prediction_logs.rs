@@ -93,8 +93,6 @@ impl<'a> PredictionLog<'a> {
     }
 
     /// The views whose values the log can have without their keys, because a service takes these from a feature that it does not return.
-    /// Internal.
-    #[doc(hidden)]
     pub fn views_without_keys(self, catalog: &'a Catalog) -> Vec<&'a ViewDefinition> {
         let mut views = BTreeSet::new();
         for service in catalog.every_service() {
@@ -117,8 +115,7 @@ impl<'a> PredictionLog<'a> {
     }
 
     /// The features that have the time of a lookup which was too long ago for `as_of`. A row has a value in at most one of them. They
-    /// have another name if the usual one has another type, or `is_taken` by a column of the row's service. Internal.
-    #[doc(hidden)]
+    /// have another name if the usual one has another type, or `is_taken` by a column of the row's service.
     pub fn lookup_times(self, is_taken: impl Fn(&Name) -> bool) -> Vec<&'a Name> {
         let names = [
             LOOKED_UP_AT.to_owned(),

@@ -11,12 +11,12 @@ use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
 
 use crate::{Error, Result, blobs::OpenedText, replica::Replica};
 
-/// The note of a file's withdrawal begins with this. Nothing else tells it from a replacement. Internal.
+/// The note of a file's withdrawal begins with this. Nothing else tells it from a replacement.
 pub const FILE_WITHDRAWAL_NOTE: &str = "for its file ";
 /// The note of a rewrite that only removes rows begins with this.
 const REMOVAL_NOTE: &str = "earlier rows were rewritten by the remaining rows of ";
 
-/// The times for which mode `known` would miss the rows that stayed, because their view has no created time. Internal.
+/// The times for which mode `known` would miss the rows that stayed, because their view has no created time.
 #[derive(Default)]
 pub struct KnownTimeGaps(Vec<(String, Range<TimestampUs>)>);
 
@@ -93,7 +93,7 @@ fn keeps_remaining_rows(replica: &Replica, at: TimestampUs) -> Result<bool> {
     })
 }
 
-/// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks. Internal.
+/// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks.
 ///
 /// # Errors
 /// The record or the note of the withdrawal is damaged.
@@ -125,7 +125,7 @@ pub fn kept_load(replica: &Replica, load: &LoadState) -> Result<Option<LoadState
 }
 
 /// Maps the commit time of each wanted [`kept_load`] of a view to the one that its rows had first. It is empty if the view has a created
-/// time, since the rows then state that. Blocks. Internal.
+/// time, since the rows then state that. Blocks.
 ///
 /// # Errors
 /// Those of [`kept_load`].

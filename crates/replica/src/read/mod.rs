@@ -15,18 +15,14 @@ mod service_plan;
 mod snapshot;
 mod view_rows;
 
-#[doc(hidden)]
 pub use crate::key_lists::KeyLists;
 pub use events::EventPlan;
 pub use history::{history_schema, ranked_history_schema};
 pub use history_reads::HistoryReads;
-#[doc(hidden)]
 pub use kept_loads::{FILE_WITHDRAWAL_NOTE, KnownTimeGaps, first_commits, kept_load};
-#[doc(hidden)]
 pub use late_change_rule::{late_changes, late_changes_of_migration};
 pub use on_demand::{OnDemandColumn, OnDemandInput, OnDemandPlan};
 pub use pending::{ChangedValues, MatchedValues, ValueFiles, changed_values};
-#[doc(hidden)]
 pub use pending::{
     ComparedKeys, CurrentRows, LoadCount, PendingLoad, TiedRows, dating, distant_repeats, ranks_of,
 };
@@ -36,5 +32,4 @@ pub use row_counts::{RowRange, count_rows, count_rows_without};
 pub use service_plan::{KeyFromFeature, ServicePlan, ViewPlan};
 pub use snapshot::{HistoryRuns, Snapshot};
 pub use view_rows::{RowStatistics, ViewRows, WantedRows, WantedVersions};
-#[doc(hidden)]
 pub use view_rows::{date_late_changes, key_columns};

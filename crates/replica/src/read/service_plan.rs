@@ -76,8 +76,7 @@ impl KeyFromFeature {
         self.is_map() || matches!(self.feature.data_type(), ArrowType::List(_))
     }
 
-    /// Whether the feature is the map of a `count` with `by`. Internal.
-    #[doc(hidden)]
+    /// Whether the feature is the map of a `count` with `by`.
     pub fn is_map(&self) -> bool {
         matches!(self.feature.data_type(), ArrowType::Map(..))
     }
@@ -243,7 +242,6 @@ impl ServicePlan {
     }
 
     /// A notice for each expression that has failed since this plan was resolved. Those of shared views are private, and not quoted.
-    #[doc(hidden)]
     pub fn failure_notices(&self) -> Vec<lineate_intake::Notice> {
         let mut notices = Vec::new();
         for ViewPlan { view, events, .. } in &self.views {
@@ -263,8 +261,6 @@ impl ServicePlan {
     }
 
     /// The key of one of its views, as columns of its training sets. `None` if a part comes from a feature that it does not return.
-    /// Internal.
-    #[doc(hidden)]
     pub fn key_in_training_set(&self, view: &ViewPlan) -> Option<ForeignKey> {
         let mut columns: Vec<(FieldRef, KeyType)> = Vec::new();
         for (position, (sent, key)) in view.key_columns.iter().zip(&view.view.keys).enumerate() {
@@ -339,14 +335,12 @@ impl ViewPlan {
         [self].into_iter().chain(self.key_features.iter().map(|from| &*from.source))
     }
 
-    /// Whether the keys of a map are repeated by their counts, because there is no pool. Internal.
-    #[doc(hidden)]
+    /// Whether the keys of a map are repeated by their counts, because there is no pool.
     pub fn repeats_keys(&self) -> bool {
         self.pooling == Some(Pooling::List) && self.key_features.iter().any(KeyFromFeature::is_map)
     }
 
-    /// Whether another view of the service is looked up by the same keys. Internal.
-    #[doc(hidden)]
+    /// Whether another view of the service is looked up by the same keys.
     pub fn has_keys_of(&self, other: &Self) -> bool {
         let source = |from: &KeyFromFeature| (from.key, from.view, from.feature.clone());
         self.view.keys == other.view.keys
@@ -355,8 +349,7 @@ impl ViewPlan {
             && self.repeats_keys() == other.repeats_keys()
     }
 
-    /// Whether another alias reads the same view by the same map, so that both find the same rows. Internal.
-    #[doc(hidden)]
+    /// Whether another alias reads the same view by the same map, so that both find the same rows.
     pub fn has_rows_of(&self, other: &Self) -> bool {
         self.view.id == other.view.id
             && self.key_features.iter().any(KeyFromFeature::is_map)
@@ -385,11 +378,10 @@ impl ViewPlan {
         self.encode(&self.key_parts(rows, features)?, rows.num_rows())
     }
 
-    /// Like [`Self::keys_with`], if one of the features is a list. Returns a key for each element of all lists. Internal.
+    /// Like [`Self::keys_with`], if one of the features is a list. Returns a key for each element of all lists.
     ///
     /// # Errors
     /// Those of [`Self::keys`].
-    #[doc(hidden)]
     pub fn listed_keys(
         &self,
         rows: &RecordBatch,
@@ -401,11 +393,10 @@ impl ViewPlan {
         self.encode(&parts, lists.elements().len())
     }
 
-    /// The columns that [`Self::listed_keys`] encodes. Internal.
+    /// The columns that [`Self::listed_keys`] encodes.
     ///
     /// # Errors
     /// Returns an error if a column is missing.
-    #[doc(hidden)]
     pub fn listed_parts(
         &self,
         rows: &RecordBatch,

@@ -131,11 +131,10 @@ impl ViewRows {
         Self::open_committed(replica, view, TimestampUs::MIN, up_to, wanted, reads, &|_| true)
     }
 
-    /// Like [`Self::open`], for a caller that can rule out segments. Those stay closed. Internal.
+    /// Like [`Self::open`], for a caller that can rule out segments. Those stay closed.
     ///
     /// # Errors
     /// A segment is missing or damaged.
-    #[doc(hidden)]
     pub fn open_among(
         replica: &Replica,
         view: Arc<ViewDefinition>,
@@ -243,7 +242,6 @@ impl ViewRows {
     }
 
     /// Of [`WantedVersions::All`], keeps only the version of each event that counts at a time.
-    #[doc(hidden)]
     #[must_use]
     pub fn events_at(self, at: TimestampUs) -> Self {
         Self { visible_at: Some(at), has_events_once: true, ..self }
@@ -260,7 +258,6 @@ impl ViewRows {
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub fn find_late_changes<'k>(
         &self,
         visibility: &Visibility,

@@ -11,11 +11,10 @@ use crate::{
 
 impl Replica {
     /// Waits for the turn of a view, and until all earlier writes that may have one of some events are applied. `events` are the hashes
-    /// of those that the caller writes, and `None` stands for any event. The turn is taken before any other lock. Internal.
+    /// of those that the caller writes, and `None` stands for any event. The turn is taken before any other lock.
     ///
     /// # Errors
     /// This node does not lead.
-    #[doc(hidden)]
     pub async fn take_dating_turn(
         &self,
         view: &ViewDefinition,

@@ -95,8 +95,7 @@ pub struct Replica {
     pub(crate) kept: Arc<KeptFiles>,
     /// The snapshots that are being read.
     pub long_reads: LongReads,
-    /// Orders the writers of events with second keys. Internal.
-    #[doc(hidden)]
+    /// Orders the writers of events with second keys.
     pub event_turns: Arc<EventTurns>,
     /// How many bytes of segments this node has written.
     pub written: WrittenSegments,

@@ -178,11 +178,10 @@ impl KeyIndex {
         Ok(filter)
     }
 
-    /// Returns the greatest wanted key, or no bytes if there is none. All wanted keys must be within `bounds`. Internal.
+    /// Returns the greatest wanted key, or no bytes if there is none. All wanted keys must be within `bounds`.
     ///
     /// # Errors
     /// A block cannot be read or is damaged.
-    #[doc(hidden)]
     pub fn greatest_key(&self, bounds: &Range<&[u8]>, is_wanted: fn(&[u8]) -> bool) -> Result<Vec<u8>> {
         let mut greatest: Vec<u8> = Vec::new();
         for bucket in self.directory.chunk_by(|one, next| one.bucket == next.bucket) {

@@ -35,7 +35,6 @@ impl Visibility {
     ///
     /// # Errors
     /// A run cannot be read.
-    #[doc(hidden)]
     pub fn with_late_changes(&self, runs: &[&dyn RowSource], keys: &[KeyRef<'_>]) -> Result<Self> {
         let Some(rule) = self.late_change_rule() else { return Ok(self.clone()) };
         let mut found = FoundChanges::new();
@@ -51,7 +50,6 @@ impl Visibility {
     ///
     /// # Errors
     /// A run cannot be read.
-    #[doc(hidden)]
     pub fn with_late_changes_in(&self, runs: &[&dyn RowSource], times: &[Arc<RunKeys>]) -> Result<Self> {
         self.with_late_changes_among(runs, times, |_| true)
     }

@@ -65,7 +65,6 @@ pub fn match_sources(
 ///
 /// # Errors
 /// A run cannot be read.
-#[doc(hidden)]
 pub fn match_sources_in(
     order: RowOrder,
     runs: &[Arc<dyn RowSource>],
@@ -119,7 +118,6 @@ pub fn match_runs<'a>(
 }
 
 /// Like [`match_runs`], in any order of rows. In another than the stored one, a later probe can get an earlier row of a run.
-#[doc(hidden)]
 pub fn match_runs_in<'a>(
     order: RowOrder,
     runs: impl IntoIterator<Item = &'a RunKeys>,

@@ -87,11 +87,10 @@ impl Spine {
         Ok(Self { keys, starts, times, rows })
     }
 
-    /// Like [`Self::of`], for lists of consecutive rows with one time. Each is given as that time and its length. Internal.
+    /// Like [`Self::of`], for lists of consecutive rows with one time. Each is given as that time and its length.
     ///
     /// # Errors
     /// Those of [`Self::of`], or there are more than `u32::MAX` rows.
-    #[doc(hidden)]
     pub fn of_lists(parts: &[&SpineKeys], lists: impl Iterator<Item = (TimestampUs, usize)>) -> Result<Self> {
         let (mut sorted, mut length) = (Vec::<(i64, u32, u32)>::new(), 0_usize);
         for (time, more) in lists.filter(|(_, more)| *more > 0) {

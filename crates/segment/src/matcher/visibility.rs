@@ -83,13 +83,11 @@ impl Visibility {
     }
 
     /// Returns the rule for late changes, if the view has one and it matters in this mode.
-    #[doc(hidden)]
     pub fn late_change_rule(&self) -> Option<&LateChangeRule> {
         self.late_changes.rule.as_deref().filter(|_| self.mode == MatchMode::Known)
     }
 
     /// Returns true if the snapshot can have late changes that are not visible yet at a time.
-    #[doc(hidden)]
     pub fn may_hide_changes_at(&self, at: TimestampUs) -> bool {
         self.late_change_rule().is_some() && at < self.corrections.time_of(self.snapshot)
     }

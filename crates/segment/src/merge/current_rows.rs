@@ -22,7 +22,6 @@ const KEPT_BYTES: usize = 32 * 1024 * 1024;
 const KEPT_SEARCHES: usize = 4_096;
 
 /// The marks of recent searches, for any histories.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct CurrentRows {
     /// Those that were used last are at the end.

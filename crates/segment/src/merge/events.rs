@@ -30,7 +30,6 @@ impl Scan<'_> {
     ///
     /// # Errors
     /// A run cannot be read, or `take` fails.
-    #[doc(hidden)]
     pub fn events<E: From<Error>>(
         &self,
         ids: Option<&SchemaRef>,

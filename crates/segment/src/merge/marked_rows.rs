@@ -16,7 +16,6 @@ use crate::{Error, Segment, run::RowSource};
 const ROWS_PER_MARK: usize = 8;
 
 /// Some rows of a run.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct MarkedRows {
     /// The row that the first bit stands for.

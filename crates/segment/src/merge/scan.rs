@@ -96,7 +96,6 @@ impl Scan<'_> {
     ///
     /// # Errors
     /// A run cannot be read, or `take` fails.
-    #[doc(hidden)]
     pub fn latest_in<E: From<Error>>(
         &self,
         order: RowOrder,
@@ -134,7 +133,6 @@ impl Scan<'_> {
     ///
     /// # Errors
     /// A run cannot be read.
-    #[doc(hidden)]
     pub fn find_late_changes(&self, visibility: &Visibility) -> Result<Visibility> {
         visibility.with_late_changes_among(self.runs, &self.read_keys()?, |key| self.keys.contains(key))
     }

@@ -15,7 +15,6 @@ use crate::{
 };
 
 /// Asks for the row of each key that answers a lookup.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Search<'a> {
     /// The buckets of the keys, end exclusive. The keys and times of their rows must fit into memory.

@@ -328,11 +328,10 @@ pub(super) fn have_same_columns(a: &RecordBatch, b: &RecordBatch) -> bool {
     Arc::ptr_eq(a, b) || a.fields() == b.fields()
 }
 
-/// Gathers some rows of a column, which must all exist. This is quick for tombstone marks if none is set. Internal.
+/// Gathers some rows of a column, which must all exist. This is quick for tombstone marks if none is set.
 ///
 /// # Errors
 /// The result would be too large for its type.
-#[doc(hidden)]
 pub fn take_rows(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef> {
     match column.as_boolean_opt() {
         Some(marks) if marks.null_count() == 0 && !marks.values().has_true() => {

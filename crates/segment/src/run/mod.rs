@@ -67,8 +67,7 @@ pub trait RowSource: Send + Sync {
         self.keys()
     }
 
-    /// Leaves out some of the ascending keys that the run lacks. This is for callers that ask often, and mostly for new keys. Internal.
-    #[doc(hidden)]
+    /// Leaves out some of the ascending keys that the run lacks. This is for callers that ask often, and mostly for new keys.
     fn possible_keys<'k>(&self, keys: &[KeyRef<'k>]) -> Vec<KeyRef<'k>> {
         keys.to_vec()
     }
@@ -81,11 +80,10 @@ pub trait RowSource: Send + Sync {
         Ok(self.keys()?.key_rows(keys))
     }
 
-    /// Returns exactly the keys in a range of buckets, and the rows of each. A segment reads only its key index. Internal.
+    /// Returns exactly the keys in a range of buckets, and the rows of each. A segment reads only its key index.
     ///
     /// # Errors
     /// The run cannot be read.
-    #[doc(hidden)]
     fn keys_with_rows(&self, buckets: Range<u16>) -> Result<(KeyTable, Vec<Range<u32>>)> {
         let held = self.keys_in(buckets.clone())?;
         let positions = held.keys().first_of_bucket(buckets.start)..held.keys().first_of_bucket(buckets.end);

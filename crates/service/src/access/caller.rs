@@ -106,8 +106,7 @@ impl Caller {
         self.access().is_some()
     }
 
-    /// The full names of its groups that have a grant. Empty without a signed token. Internal.
-    #[doc(hidden)]
+    /// The full names of its groups that have a grant. Empty without a signed token.
     pub fn groups(&self) -> &[String] {
         match &self.roles {
             Roles::SignedIn(signed) => &signed.groups,

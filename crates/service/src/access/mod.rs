@@ -27,7 +27,6 @@ pub use caller::Caller;
 pub(crate) use catch_up::CatchUp;
 pub(crate) use known::{Index, KnownCallers};
 pub(crate) use need::Need;
-#[doc(hidden)]
 pub use refused_tokens::log_refused_token;
 pub use sender::{Admission, Sender, is_node_name, node_name};
 

@@ -26,7 +26,7 @@ struct LogRate {
     omitted: u64,
 }
 
-/// Logs a request that was not admitted, if it has a token that is not valid. Internal.
+/// Logs a request that was not admitted, if it has a token that is not valid.
 pub fn log_refused_token(address: Option<IpAddr>, headers: &HeaderMap, refusal: &Error) {
     if headers.contains_key(AUTHORIZATION) || Token::of_cookie(headers).is_some() {
         log(address, refusal);

@@ -162,11 +162,10 @@ fn hash(bytes: &[u8]) -> Result<Hash> {
     Ok(Hash::from_bytes(bytes))
 }
 
-/// Like [`erased`], for a backup or a restore. Internal.
+/// Like [`erased`], for a backup or a restore.
 ///
 /// # Errors
 /// Keys wait for a sweep or were erased for good, and the caller would drop them.
-#[doc(hidden)]
 pub fn list_erased(app: &App, request: ListErasedRequest) -> Result<Vec<ErasedParts>> {
     let parts = erased(app);
     if !request.knows_waiting_keys && parts.iter().any(|part| !part.waiting_keys.is_empty()) {

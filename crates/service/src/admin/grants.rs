@@ -65,11 +65,10 @@ pub async fn revoke(app: &App, request: RevokeAccessRequest) -> Result<RevokeAcc
     Ok(RevokeAccessReply {})
 }
 
-/// Takes the roles for one project from a caller. Internal.
+/// Takes the roles for one project from a caller.
 ///
 /// # Errors
 /// It has none, or a node runs a release that cannot do this.
-#[doc(hidden)]
 pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<RevokeRoleReply> {
     let requester = parse::requester(app.principal(), request.position)?;
     let (caller, project) = (Principal(request.caller.clone()), project(&request.project)?);
@@ -78,11 +77,10 @@ pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<Revoke
     Ok(RevokeRoleReply { caller: callers.into_iter().find(|caller| caller.name == request.caller) })
 }
 
-/// Governs a project, or ends that. Internal.
+/// Governs a project, or ends that.
 ///
 /// # Errors
 /// The request is invalid, there is nothing to end, or a node runs a release that cannot do this.
-#[doc(hidden)]
 pub async fn govern(app: &App, request: GovernRequest) -> Result<GovernReply> {
     let GovernRequest { project: name, keep_us, stop, position } = request;
     let (requester, project) = (parse::requester(app.principal(), position)?, project(&name)?);

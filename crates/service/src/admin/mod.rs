@@ -4,7 +4,6 @@ pub mod backups;
 pub mod comparison;
 pub mod grants;
 pub mod members;
-#[doc(hidden)]
 pub mod shares;
 
 use lineate_proto::v1::{

@@ -1,4 +1,4 @@
-//! Features that the services of another project may select. Internal.
+//! Features that the services of another project may select.
 
 use std::collections::BTreeSet;
 

@@ -29,11 +29,10 @@ impl App {
         self.admit_route(routes::labelled(path), headers, sender).await
     }
 
-    /// Like [`Self::admit`], for a route. Internal.
+    /// Like [`Self::admit`], for a route.
     ///
     /// # Errors
     /// The caller is unknown or lacks the role, or the route is not in the table.
-    #[doc(hidden)]
     pub async fn admit_route(
         &self,
         route: &'static Route,
@@ -47,11 +46,10 @@ impl App {
         self.admit_to(route, token.as_ref(), sender, callers).await.map(Some)
     }
 
-    /// Like [`Self::admit`], for a lookup over gRPC. Internal.
+    /// Like [`Self::admit`], for a lookup over gRPC.
     ///
     /// # Errors
     /// The caller is unknown, or lacks the role.
-    #[doc(hidden)]
     pub async fn admit_lookup(&self, headers: &HeaderMap, sender: Sender) -> Result<Self> {
         let (token, callers) = self.sent_token(headers)?;
         self.admit_to(&routes::LOOKUP, token.as_ref(), sender, callers).await
@@ -81,19 +79,17 @@ impl App {
         self.admit_to(&routes::LOOKUP, token.as_ref(), sender, callers).await
     }
 
-    /// Those of some groups of an identity provider that have a grant, by their full names. Internal.
+    /// Those of some groups of an identity provider that have a grant, by their full names.
     ///
     /// # Errors
     /// This node cannot catch up with its cluster soon.
-    #[doc(hidden)]
     pub async fn granted_groups(&self, groups: &[String]) -> Result<Vec<String>> {
         let callers = self.newest_callers("there may be newer grants to groups").await?;
         let (known, now) = (self.known_callers().newest(self.node(), callers).await?, self.now());
         Ok(groups.iter().filter(|group| known.has_grant(group, now)).cloned().collect())
     }
 
-    /// Whether a person can get access by signing in at `/signin`. Before the first grant, that gives none. Internal.
-    #[doc(hidden)]
+    /// Whether a person can get access by signing in at `/signin`. Before the first grant, that gives none.
     pub fn offers_sign_in(&self) -> bool {
         self.providers().is_some_and(|providers| providers.has_console())
             && !self.node().access().callers().is_empty()

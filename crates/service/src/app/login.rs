@@ -35,8 +35,7 @@ impl Login {
         Self { server, sender, address: None, token: None, admitted: None }
     }
 
-    /// The same client, with the address that is logged if its token is refused. Internal.
-    #[doc(hidden)]
+    /// The same client, with the address that is logged if its token is refused.
     #[must_use]
     pub fn with_address(self, address: Option<IpAddr>) -> Self {
         Self { address, ..self }

@@ -213,20 +213,17 @@ impl App {
     }
 
     /// Applies the setting `protect_records`.
-    #[doc(hidden)]
     pub fn set_protect_records(&self, protect: bool) {
         self.shared.protects_records.store(protect, Ordering::Relaxed);
         self.shared.watcher.trust_callers(!protect);
     }
 
-    /// Sets the identity providers, before the server takes requests. Later calls change nothing. Internal.
-    #[doc(hidden)]
+    /// Sets the identity providers, before the server takes requests. Later calls change nothing.
     pub fn set_providers(&self, providers: Arc<Providers>) {
         self.shared.providers.get_or_init(|| providers);
     }
 
-    /// The identity providers, if the server has any. Internal.
-    #[doc(hidden)]
+    /// The identity providers, if the server has any.
     pub fn providers(&self) -> Option<&Arc<Providers>> {
         self.shared.providers.get()
     }

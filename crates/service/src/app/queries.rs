@@ -83,8 +83,7 @@ impl Drop for RunningQuery {
 }
 
 impl App {
-    /// Whether this program has an engine for queries and on-demand features. Internal.
-    #[doc(hidden)]
+    /// Whether this program has an engine for queries and on-demand features.
     pub fn has_sql(&self) -> bool {
         self.sql().start.is_some()
     }

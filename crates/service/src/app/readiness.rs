@@ -12,11 +12,10 @@ use crate::{
 };
 
 impl App {
-    /// Whether this node should get lookups with this staleness. `health` is from [`Self::readiness`]. Internal.
+    /// Whether this node should get lookups with this staleness. `health` is from [`Self::readiness`].
     ///
     /// # Errors
     /// The process cannot start a thread.
-    #[doc(hidden)]
     pub async fn is_ready_for_stale(&self, health: &Health, max_staleness: Duration) -> Result<bool> {
         if health.state != State::NotReady || self.network().is_none() {
             return Ok(health.ready());
@@ -31,10 +30,9 @@ impl App {
         Ok(matches!(time, Ok(Ok(_))) && self.has_full_tables())
     }
 
-    /// Whether clients should leave this node. It only asks the leader if a readiness probe has found it behind. Internal.
+    /// Whether clients should leave this node. It only asks the leader if a readiness probe has found it behind.
     ///
     /// An expired certificate does not count, because open connections still work, and new ones may fail on every node.
-    #[doc(hidden)]
     pub async fn is_cut_off(&self) -> bool {
         let (node, was_behind) = (self.node(), &self.shared.was_behind);
         if self.network().is_none() {
@@ -50,8 +48,7 @@ impl App {
         was_behind.load(Ordering::Relaxed)
     }
 
-    /// The same app, which notes the staleness of its lookups there. Internal.
-    #[doc(hidden)]
+    /// The same app, which notes the staleness of its lookups there.
     #[must_use]
     pub fn with_stale_lookups(self, stale_lookups: Option<StaleLookups>) -> Self {
         Self { stale_lookups, ..self }

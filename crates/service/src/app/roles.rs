@@ -7,41 +7,33 @@ use super::served_models::trained_services;
 use crate::{App, Result, access::Need, messages::parse};
 
 impl App {
-    /// Whether the caller has the role `audit` or `operate` in a project. Internal.
-    #[doc(hidden)]
+    /// Whether the caller has the role `audit` or `operate` in a project.
     pub fn audits(&self, project: &Name) -> bool {
         self.caller().meets_in(Need::Audit, project)
     }
 
-    /// Internal.
     ///
     /// # Errors
     /// The caller has neither `audit` nor `operate` in a project.
-    #[doc(hidden)]
     pub fn require_audit(&self, project: &Name) -> Result<()> {
         self.needing(Need::Audit).check_project(project)
     }
 
-    /// Internal.
     ///
     /// # Errors
     /// The caller has neither this role nor `audit` in a project.
-    #[doc(hidden)]
     pub fn require_or_audit(&self, role: AccessRole, project: &Name) -> Result<()> {
         self.needing(Need::RoleOrAudit(role)).check_project(project)
     }
 
-    /// Internal.
     ///
     /// # Errors
     /// The caller has neither `write` nor `audit` in a project.
-    #[doc(hidden)]
     pub fn require_write_or_audit(&self, project: &Name) -> Result<()> {
         self.require_or_audit(AccessRole::Write, project)
     }
 
-    /// The same request, whose checks accept `audit` beside its role if `is_open`, such as for a plan. Internal.
-    #[doc(hidden)]
+    /// The same request, whose checks accept `audit` beside its role if `is_open`, such as for a plan.
     #[must_use]
     pub fn open_to_auditors(&self, is_open: bool) -> Self {
         match is_open && self.route.admits_audit {
@@ -59,11 +51,9 @@ impl App {
         }
     }
 
-    /// Internal.
     ///
     /// # Errors
     /// The caller has neither `write` in a project, nor `serve` for this service of it.
-    #[doc(hidden)]
     pub fn require_logging(&self, project: &Name, service: &Name) -> Result<()> {
         let writer = self.with_role(AccessRole::Write);
         match writer.may_use(project) || self.caller().serves(project, service) {
@@ -72,8 +62,7 @@ impl App {
         }
     }
 
-    /// Whether the caller has `serve` in a project, and may not read it. Internal.
-    #[doc(hidden)]
+    /// Whether the caller has `serve` in a project, and may not read it.
     pub fn only_serves(&self, project: &Name) -> bool {
         self.caller().serves_in(project) && !self.caller().has_in(AccessRole::Read, project)
     }

@@ -21,11 +21,10 @@ type KnownTags = BTreeMap<(NodeKind, Name, Name), (u64, Tags)>;
 pub(super) struct TagCache(Mutex<KnownTags>);
 
 impl App {
-    /// One tag of a view or service. It checks no access, so the request must have passed a check for that definition. Internal.
+    /// One tag of a view or service. It checks no access, so the request must have passed a check for that definition.
     ///
     /// # Errors
     /// The server is stopping.
-    #[doc(hidden)]
     pub async fn tag(
         &self,
         kind: NodeKind,

@@ -39,7 +39,6 @@ pub use resolve::{
     tags_of_view, versions, view, view_named,
 };
 pub use yaml::project_of_file;
-#[doc(hidden)]
 pub use yaml_forms::ExactCase;
 
 /// Sets the project of names without one.

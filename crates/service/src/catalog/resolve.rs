@@ -80,8 +80,7 @@ pub fn has_source(app: &App, view: &ViewDefinition) -> bool {
     app.node().meta().read().catalog().source(&view.project, &view.name).is_some()
 }
 
-/// Whether a view is a log of predictions in a governed project, which takes no loads or fills. Internal.
-#[doc(hidden)]
+/// Whether a view is a log of predictions in a governed project, which takes no loads or fills.
 pub fn is_governed_log(app: &App, view: &ViewDefinition) -> bool {
     app.node().access().governed().contains_key(&view.project)
         && log_named(&app.catalog(), &view.project, &view.name).is_some()

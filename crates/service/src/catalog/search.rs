@@ -57,11 +57,10 @@ pub fn search(app: &App, request: &SearchRequest) -> Result<SearchReply> {
     search_among(app, request, |_| true)
 }
 
-/// Like [`search`], without logs of predictions, held rows, rejected messages and results of checks. Internal.
+/// Like [`search`], without logs of predictions, held rows, rejected messages and results of checks.
 ///
 /// # Errors
 /// The text is too long, or the kind is unknown.
-#[doc(hidden)]
 pub fn without_internal_views(app: &App, request: &SearchRequest) -> Result<SearchReply> {
     let catalog = app.catalog();
     search_among(app, request, |(project, kind, name)| {

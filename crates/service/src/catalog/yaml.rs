@@ -51,8 +51,7 @@ pub(crate) fn read(files: &[DefinitionFile]) -> Result<Definitions> {
     all.ok_or_else(|| Error::Invalid("no definition file was given".into()))
 }
 
-/// The project that a definition file names, or `None` if it cannot be parsed. Internal.
-#[doc(hidden)]
+/// The project that a definition file names, or `None` if it cannot be parsed.
 pub fn project_of_file(file: &DefinitionFile) -> Option<Name> {
     #[derive(Deserialize)]
     struct OnlyProject {

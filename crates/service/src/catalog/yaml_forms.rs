@@ -24,8 +24,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for AnyCase<T> {
     }
 }
 
-/// A value whose fields are named as they are declared. Internal.
-#[doc(hidden)]
+/// A value whose fields are named as they are declared.
 pub struct ExactCase<T>(pub T);
 
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for ExactCase<T> {

@@ -15,11 +15,10 @@ use crate::{App, Result, messages::parse, reads::Action};
 /// How long a result waits for its examples.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Like [`list`], with the predictions to explain. Internal.
+/// Like [`list`], with the predictions to explain.
 ///
 /// # Errors
 /// Those of [`list`].
-#[doc(hidden)]
 pub async fn list_with_examples(app: &App, request: &ListChecksRequest) -> Result<CheckReport> {
     let mut report = list(app, request).await?;
     for result in &mut report.results {
@@ -29,8 +28,7 @@ pub async fn list_with_examples(app: &App, request: &ListChecksRequest) -> Resul
 }
 
 /// Puts the ids into the findings of a recorded result, and returns them by feature. If the log cannot be read now, the findings keep
-/// their advice to run the check. Internal.
-#[doc(hidden)]
+/// their advice to run the check.
 pub async fn name_examples(app: &App, result: &mut CheckResult) -> BTreeMap<String, String> {
     let mut of_features = BTreeMap::new();
     let read = tokio::time::timeout(READ_TIMEOUT, read_ids(app, result)).await;

@@ -126,7 +126,6 @@ async fn try_one(
 }
 
 /// Whether an alias has a gate that also covers its other spellings, and the deletion of its version, in the protocols of other tools.
-#[doc(hidden)]
 pub fn is_protected(app: &App, project: &Name, model: &Name, alias: &Name) -> bool {
     let catalog = app.catalog();
     let gate = catalog.monitor(project, model, alias).and_then(|monitor| monitor.gate.as_ref());
@@ -134,13 +133,11 @@ pub fn is_protected(app: &App, project: &Name, model: &Name, alias: &Name) -> bo
 }
 
 /// Whether a gate of a model has approvers.
-#[doc(hidden)]
 pub fn has_approvers(app: &App, project: &Name, model: &Name) -> bool {
     !app.catalog().aliases_with_approvers(project, model).is_empty()
 }
 
 /// Whether clients that ask for an alias of the model `named` rely on approvers, and the model `actual` does not have the same gate.
-#[doc(hidden)]
 pub fn evades_approvers(app: &App, project: &Name, named: &Name, actual: &Name, alias: &Name) -> bool {
     let catalog = app.catalog();
     let [expected, own] = [named, actual]
@@ -152,7 +149,6 @@ pub fn evades_approvers(app: &App, project: &Name, named: &Name, actual: &Name, 
 ///
 /// # Errors
 /// It lacks the role `operate` in the project.
-#[doc(hidden)]
 pub fn check_removal(app: &App, project: &Name, model: &Name, alias: &Name) -> Result<()> {
     let why =
         format!("{model}@{alias} has a gate, so promote another version first; to take its version away");

@@ -14,7 +14,6 @@ use lineate_state::catalog::watches::{DefinedWatch, Watch};
 use lineate_types::{Name, NodeKind, NodeRef, TimestampUs};
 use lineate_watch::{CheckResult, Distributions, Finding, Outputs, State, Store, views_read};
 
-#[doc(hidden)]
 pub use self::{
     examples::{list_with_examples, name_examples},
     system::overdue_erasures,
@@ -186,11 +185,10 @@ pub async fn by_window(app: &App, project: &str, check: &str, windows: u32) -> R
     Ok(results.into_iter().rev().filter(|result| result.summary.window.is_some()).map(message).collect())
 }
 
-/// A column in the training set, and in the window that a monitor judges at a time. `None` if there is nothing to compare. Internal.
+/// A column in the training set, and in the window that a monitor judges at a time. `None` if there is nothing to compare.
 ///
 /// # Errors
 /// The caller lacks the role in the project of the monitor or of the training set, too much is being read, or the rows cannot be read.
-#[doc(hidden)]
 pub async fn distributions(
     app: &App,
     project: &str,
@@ -215,11 +213,10 @@ pub async fn distributions(
     Ok(found)
 }
 
-/// What the version that a monitor watches has predicted in its newest windows. Internal.
+/// What the version that a monitor watches has predicted in its newest windows.
 ///
 /// # Errors
 /// The caller lacks the role in the project, too much is being read, or the log cannot be read.
-#[doc(hidden)]
 pub async fn outputs(app: &App, project: &str, check: &str) -> Result<Outputs> {
     let project = parse::reference("project", project)?.name.name;
     app.check_project(&project)?;

@@ -1,8 +1,6 @@
 //! Training sets: creating, describing, verifying and downloading them.
 
-#[doc(hidden)]
 pub mod leaks;
-#[doc(hidden)]
 pub mod parts;
 pub mod rows;
 pub(crate) mod targets;
@@ -64,8 +62,7 @@ pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
     verify_with(app, &VerifyDatasetRequest { dataset: named.to_owned(), ..VerifyDatasetRequest::default() })
 }
 
-/// Like [`verify`], with the options of a request. Internal.
-#[doc(hidden)]
+/// Like [`verify`], with the options of a request.
 pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<VerifyDatasetEvent>> {
     let (named, without_corrections) = (request.dataset.as_str(), request.without_corrections);
     let revision = if request.with_additions { Revision::CHECKER } else { Revision::FIRST };

@@ -1,4 +1,4 @@
-//! Training sets in parts: beginning one, joining and verifying a part, and recording all. Internal.
+//! Training sets in parts: beginning one, joining and verifying a part, and recording all.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};

@@ -1,4 +1,4 @@
-//! Erasures that keep their keys out, and the admissions that end this. Internal.
+//! Erasures that keep their keys out, and the admissions that end this.
 
 use lineate_node::api::ErasureTerm;
 use lineate_proto::v1::{

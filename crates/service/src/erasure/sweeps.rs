@@ -1,4 +1,4 @@
-//! Erasures with a deadline, and the sweeps that serve them. Internal.
+//! Erasures with a deadline, and the sweeps that serve them.
 
 use lineate_node::{
     Node,

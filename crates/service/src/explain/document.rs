@@ -8,8 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::predictions::{LoggedRow, LoggedRows};
 
-/// What a model got for a prediction, and where that came from. Internal.
-#[doc(hidden)]
+/// What a model got for a prediction, and where that came from.
 pub struct Explanation {
     /// The id of the prediction.
     pub prediction_id: String,
@@ -45,8 +44,7 @@ pub struct Explanation {
     pub rows: LoggedRows,
 }
 
-/// A value that a model got. Internal.
-#[doc(hidden)]
+/// A value that a model got.
 pub struct ExplainedFeature {
     /// Its column in the service.
     pub name: String,
@@ -78,8 +76,7 @@ pub struct ExplainedFeature {
     pub unknown: Vec<String>,
 }
 
-/// Where some rows came from. Loads are given by their titles, in the order of the ledger. Internal.
-#[doc(hidden)]
+/// Where some rows came from. Loads are given by their titles, in the order of the ledger.
 #[derive(Debug, Clone, Default)]
 pub struct Origins {
     /// The loads with the rows.

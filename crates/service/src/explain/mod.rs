@@ -54,7 +54,6 @@ pub async fn explain(app: &App, request: &ExplainRequest) -> Result<ExplainReply
 ///
 /// # Errors
 /// Those of [`prediction`], or only other models or versions have logged it.
-#[doc(hidden)]
 pub async fn of_request(app: &App, request: &ExplainRequest) -> Result<Explanation> {
     let name = request.model.strip_prefix("model:").unwrap_or(&request.model);
     let mut wanted = without_project(name).to_owned();
@@ -120,7 +119,6 @@ async fn of_alias(
 ///
 /// # Errors
 /// No log has it, the caller lacks the role in the project of the log or of its service, or a segment is damaged.
-#[doc(hidden)]
 pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Result<Explanation> {
     prediction_at(app, project, id, near, None).await
 }
@@ -129,7 +127,6 @@ pub async fn prediction(app: &App, project: &Name, id: &str, near: &str) -> Resu
 ///
 /// # Errors
 /// Those of [`prediction`].
-#[doc(hidden)]
 pub async fn prediction_at(
     app: &App,
     project: &Name,

@@ -7,7 +7,6 @@ use lineate_ledger::{
     record::Kind,
 };
 use lineate_state::command::FileDraft;
-#[doc(hidden)]
 pub use lineate_training::is_query;
 use lineate_types::{Hash, NodeRef};
 

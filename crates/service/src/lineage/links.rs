@@ -91,7 +91,6 @@ pub async fn approve_for(app: &App, request: ApproveForRequest) -> Result<Approv
 }
 
 /// A random idempotency key for [`approve_once`].
-#[doc(hidden)]
 pub fn new_approval_key() -> String {
     uuid::Uuid::new_v4().to_string()
 }
@@ -101,7 +100,6 @@ pub fn new_approval_key() -> String {
 ///
 /// # Errors
 /// Those of [`approve`].
-#[doc(hidden)]
 pub async fn approve_once(app: &App, node: &str, alias: &str, note: &str, key: &str) -> Result<Approval> {
     let wanted = approvable(app, node)?;
     let mut requester = Requester::from(app.principal());

@@ -1,7 +1,6 @@
 //! The lineage graph: tracing it from a node, and the nodes as messages.
 
 pub(crate) mod approvals;
-#[doc(hidden)]
 pub mod columns;
 pub(crate) mod coverage;
 pub mod diff;
@@ -11,7 +10,6 @@ pub mod links;
 pub mod readers;
 pub mod recall;
 pub mod show;
-#[doc(hidden)]
 pub mod withdrawn;
 
 use std::collections::{BTreeMap, BTreeSet};

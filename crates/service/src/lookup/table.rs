@@ -29,12 +29,10 @@ const SHARED_COPIES: usize = 4;
 /// A larger receipt is made on a blocking thread.
 const INLINE_BYTES: usize = 32 * 1024;
 
-/// A lookup that has its time and its plan. Internal.
-#[doc(hidden)]
+/// A lookup that has its time and its plan.
 pub struct TableLookup(Planned);
 
-/// The entities of a lookup, with the names of their columns. The store reads text as the type of its column. Internal.
-#[doc(hidden)]
+/// The entities of a lookup, with the names of their columns. The store reads text as the type of its column.
 #[derive(Default)]
 pub struct SentEntities {
     /// Their number.
@@ -45,8 +43,7 @@ pub struct SentEntities {
     pub shared: Vec<(String, ArrayRef)>,
 }
 
-/// The answer to a [`TableLookup`]. Internal.
-#[doc(hidden)]
+/// The answer to a [`TableLookup`].
 pub struct FeatureTable {
     /// The statuses, times and notices.
     pub reply: GetFeaturesReply,

@@ -162,11 +162,10 @@ pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions> {
     Ok(options)
 }
 
-/// Parses the `past` of a push or a load, which is empty if the view decides. Internal.
+/// Parses the `past` of a push or a load, which is empty if the view decides.
 ///
 /// # Errors
 /// It is neither `keep` nor `restate`.
-#[doc(hidden)]
 pub fn past(text: &str) -> Result<Option<Past>> {
     (!text.is_empty()).then(|| text.parse().map_err(Error::Invalid)).transpose()
 }

@@ -66,8 +66,7 @@ impl LookupCounts {
         self.in_project("", service)
     }
 
-    /// The counts of a service version in a project. Internal.
-    #[doc(hidden)]
+    /// The counts of a service version in a project.
     pub fn in_project(&self, project: &str, service: &str) -> Arc<ValueCounts> {
         {
             let projects = self.0.read().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! The table of routes: for each method, page and Flight action, who is admitted and which node answers. Internal.
+//! The table of routes: for each method, page and Flight action, who is admitted and which node answers.
 //!
 //! Invariant: a request whose path is not in the table reaches no operation.
 //!

@@ -15,10 +15,9 @@ use crate::{Error, Result};
 /// How long a caller may take to end its stream after the last message.
 const END_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Waits briefly for the end of a stream whose last message has arrived. Internal.
+/// Waits briefly for the end of a stream whose last message has arrived.
 ///
 /// A client that gets its answer first resets the stream. If its last frame follows the reset, HTTP/2 counts an error for the connection.
-#[doc(hidden)]
 pub async fn wait_for_end(requests: &mut (impl Stream + Unpin)) {
     drop(timeout(END_TIMEOUT, requests.next()).await);
 }

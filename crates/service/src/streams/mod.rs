@@ -19,7 +19,6 @@ use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
 pub use incoming::{Incoming, IncomingBatch};
 pub(crate) use large_request::receive;
 pub use large_request::wait_for_end;
-#[doc(hidden)]
 pub use paced::paced;
 pub(crate) use read_ahead::read_ahead;
 
@@ -40,8 +39,7 @@ impl From<RecordBatch> for RowStream {
     }
 }
 
-/// The error of a request whose stream of messages has failed with `Unavailable`. Internal.
-#[doc(hidden)]
+/// The error of a request whose stream of messages has failed with `Unavailable`.
 pub fn unavailable(status: &Status) -> Error {
     match status.message().to_owned() {
         why if why == CLOSED_MEANWHILE => Error::OutdatedCallers(why),

@@ -10,8 +10,7 @@ use tokio::sync::watch;
 use super::Events;
 
 /// Has `write` answer each batch of a stream once. While memory is scarce, a batch is only read when those before it are answered. So
-/// many writers slow down before any is refused, and none waits for another. Internal.
-#[doc(hidden)]
+/// many writers slow down before any is refused, and none waits for another.
 pub fn paced<Batch: 'static, Answer: 'static>(
     batches: impl Stream<Item = Batch> + Send + 'static,
     write: impl FnOnce(BoxStream<'static, Batch>) -> Events<Answer>,

@@ -18,8 +18,7 @@ use crate::{
 };
 use head::Head;
 
-/// Part of the name of each check that counts skipped training sets. Internal.
-#[doc(hidden)]
+/// Part of the name of each check that counts skipped training sets.
 pub const NOT_COMPARED: &str = crate::datasets::NOT_COMPARED;
 
 /// Verifies a node or the whole store. Streams progress, then the report.

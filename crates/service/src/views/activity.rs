@@ -116,7 +116,6 @@ pub fn expired(app: &App) -> Vec<ViewDefinition> {
 }
 
 /// The views that a service reads, and that answer with values computed from withdrawn rows, each with a message. Blocks.
-#[doc(hidden)]
 pub fn serving_withdrawn(app: &App) -> Vec<(ViewDefinition, String)> {
     let (marks, now) = (WithdrawalMarks::at(app, u64::MAX), app.now());
     let marked =

@@ -217,8 +217,7 @@ pub fn window(view: &ViewDefinition, feature: &str) -> Option<DurationUs> {
     view.aggregate(feature).map(|aggregate| aggregate.window).or(of_all)
 }
 
-/// Where that [`window`] ends for a lookup at a time. Internal.
-#[doc(hidden)]
+/// Where that [`window`] ends for a lookup at a time.
 pub fn window_end(view: &ViewDefinition, feature: &str, at: TimestampUs) -> TimestampUs {
     view.aggregate(feature).map_or(at, |aggregate| aggregate.bounds().end(at))
 }

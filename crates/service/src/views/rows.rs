@@ -98,7 +98,6 @@ pub async fn converted(
 ///
 /// # Errors
 /// Those of [`converted`].
-#[doc(hidden)]
 pub async fn still_held(
     app: &App,
     held: ViewDefinition,

@@ -65,11 +65,10 @@ pub fn open_view(
     Ok(app.node().writes().pusher_named(app.principal(), project.as_ref(), view, reading)?)
 }
 
-/// Gives a push the `past` of its request, which is empty if the view decides. Internal.
+/// Gives a push the `past` of its request, which is empty if the view decides.
 ///
 /// # Errors
 /// It is neither `keep` nor `restate`, the view cannot keep the past, or a node runs an earlier release.
-#[doc(hidden)]
 pub async fn with_past(app: &App, pusher: Pusher, past: &str) -> Result<Pusher> {
     let past = parse::past(past)?;
     if let Some((view, past)) = pusher.view().zip(past) {
@@ -142,11 +141,10 @@ pub async fn write_lines(
     write_lines_with(app, view, &pusher, lines, key).await
 }
 
-/// Like [`write_lines`], with a push to this view that is open already. Internal.
+/// Like [`write_lines`], with a push to this view that is open already.
 ///
 /// # Errors
 /// Those of [`write_lines`].
-#[doc(hidden)]
 pub async fn write_lines_with(
     app: &App,
     view: &str,

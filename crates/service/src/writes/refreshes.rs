@@ -53,7 +53,6 @@ pub fn refresh(app: &App, request: RefreshRequest) -> Result<Events<RefreshEvent
 ///
 /// # Errors
 /// The view or the project does not exist, or the caller lacks the role in it.
-#[doc(hidden)]
 pub fn refresh_outdated(app: &App, request: &RefreshOutdatedRequest) -> Result<Events<RefreshOutdatedEvent>> {
     use refresh_outdated_event::Event;
     trace::about("view", &request.view);

@@ -15,8 +15,7 @@ use crate::{App, Error, Result, streams::Events};
 /// How long an upload may pause.
 const UPLOAD_PAUSE: Duration = Duration::from_secs(60);
 
-/// Releases a hold when it is dropped. Internal.
-#[doc(hidden)]
+/// Releases a hold when it is dropped.
 pub struct Hold {
     node: Node,
     id: u64,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs};
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use aws_lc_rs::digest::{SHA256, digest};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use url::{Url, form_urlencoded};

@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_types::{Hash, Name};
-use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

@@ -50,7 +50,7 @@ impl SourceWriter<'_> {
         self.decode_part(MessagePart::Value, decode).await
     }
 
-    /// The same for their keys, which `decode` returns in envelopes. Internal.
+    /// The same for their keys, which `decode` returns in envelopes.
     ///
     /// # Errors
     /// Those of [`Self::decode_rejected`].

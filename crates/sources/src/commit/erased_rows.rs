@@ -431,7 +431,7 @@ impl SourceWriter<'_> {
         Ok(stored.into_keys().collect())
     }
 
-    /// Whether a rewritten file has a new event of an erased key, which can be an old one at a later time. Internal.
+    /// Whether a rewritten file has a new event of an erased key, which can be an old one at a later time.
     ///
     /// # Errors
     /// The file does not fit ([`Self::is_about_content`]), or a segment is damaged.
@@ -464,7 +464,7 @@ impl SourceWriter<'_> {
         RevivalPeriods::of(self.node.replica(), &self.targets.newest).with_warning(gap)
     }
 
-    /// Whether a rewritten file has an event that the view lacks, and may have lost with an erased version. Internal.
+    /// Whether a rewritten file has an event that the view lacks, and may have lost with an erased version.
     ///
     /// # Errors
     /// The file does not fit ([`Self::is_about_content`]), or a segment is damaged.

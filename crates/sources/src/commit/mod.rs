@@ -1,4 +1,4 @@
-//! Commits what sources have read (`docs/design/sources.md`). `lineate_node::sources` says how far they are. Internal.
+//! Commits what sources have read (`docs/design/sources.md`). `lineate_node::sources` says how far they are.
 
 mod absent_fields;
 mod advice;

@@ -10,15 +10,13 @@ use arrow::{
     error::ArrowError,
 };
 
-/// The key in the metadata of a field whose times have no zone in their database. Internal.
-#[doc(hidden)]
+/// The key in the metadata of a field whose times have no zone in their database.
 pub const LOCAL_TIME: &str = "lineate.local_time";
 
-/// The same rows, in which the fields with [`LOCAL_TIME`] have no zone if their view has one, and are in UTC otherwise. Internal.
+/// The same rows, in which the fields with [`LOCAL_TIME`] have no zone if their view has one, and are in UTC otherwise.
 ///
 /// # Errors
 /// The arrays do not fit their types.
-#[doc(hidden)]
 pub fn with_local_times(rows: &RecordBatch, has_zone: bool) -> Result<RecordBatch, ArrowError> {
     let fields = rows.schema_ref().fields().iter().map(|field| retyped_field(field, has_zone));
     let fields: Fields = fields.collect();

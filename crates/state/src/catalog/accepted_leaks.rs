@@ -10,9 +10,8 @@ use serde::Deserialize;
 
 use super::{Catalog, watches::Watch};
 
-/// A finding that neither warns nor fails. Since level 18. Internal.
+/// A finding that neither warns nor fails. Since level 18.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct AcceptedLeak {
     /// Whether a view or a service accepts it.
     #[n(0)]
@@ -31,7 +30,7 @@ pub struct AcceptedLeak {
     pub why: String,
 }
 
-/// What accepts a finding. Internal.
+/// What accepts a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 #[allow(missing_docs)]
@@ -42,7 +41,7 @@ pub enum Acceptor {
     Service,
 }
 
-/// A rule that finds leaks. Internal.
+/// A rule that finds leaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, Deserialize)]
 #[cbor(index_only)]
 #[serde(try_from = "String")]
@@ -148,8 +147,7 @@ impl TryFrom<String> for LeakKind {
 }
 
 impl Catalog {
-    /// What all versions of a view or service accept, each with the record of its last change. Internal.
-    #[doc(hidden)]
+    /// What all versions of a view or service accept, each with the record of its last change.
     pub fn accepted_leaks(
         &self,
         project: &Name,

@@ -42,7 +42,6 @@ impl Catalog {
     }
 
     /// The view version whose rows are found by the keys of a view: itself, or for aggregates their events or the copy of these.
-    #[doc(hidden)]
     pub fn view_with_rows<'c>(&'c self, view: &'c ViewDefinition) -> Option<&'c ViewDefinition> {
         let Some(aggregates) = view.aggregates() else { return Some(view) };
         let events =

@@ -59,8 +59,7 @@ impl Catalog {
         HistoryId(self.index.last_history.map_or(1, |last| last.0 + 1))
     }
 
-    /// The view versions of a history that were not removed, oldest first. Internal.
-    #[doc(hidden)]
+    /// The view versions of a history that were not removed, oldest first.
     pub fn views_in(&self, history: HistoryId) -> impl DoubleEndedIterator<Item = &ViewDefinition> {
         self.every_view_in(history).filter(|view| !self.removed_views.contains(&view.id))
     }

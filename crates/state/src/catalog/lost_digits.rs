@@ -10,11 +10,9 @@ use lineate_types::{DataType, Pooling, ServiceDefinition, ServiceFeature, ViewDe
 
 use super::{Catalog, Reviewer};
 
-/// How the warning begins that exact arithmetic cannot follow a value. Internal.
-#[doc(hidden)]
+/// How the warning begins that exact arithmetic cannot follow a value.
 pub const INEXACT_ARITHMETIC: &str = "arithmetic on a decimal and";
-/// The warning about an average of decimals. Internal.
-#[doc(hidden)]
+/// The warning about an average of decimals.
 pub const INEXACT_AVERAGE: &str = "an `avg` of decimals is a float, so this result can be wrong, as when the average of 9.99 and 10.00 is \
      rounded to 9.99; divide the `sum` by the `count` of the same value instead, or cast the average to `DOUBLE` if you want a \
      float";
@@ -29,8 +27,7 @@ type StandIns = BTreeMap<String, String>;
 
 impl Catalog {
     /// The columns of some features that are made of averages of decimals. Each is marked true if it is the float nearest to the exact
-    /// average, which compares rightly, and false if a pool has computed with such floats. Internal.
-    #[doc(hidden)]
+    /// average, which compares rightly, and false if a pool has computed with such floats.
     pub fn averages_of_decimals<'f>(
         &self,
         features: impl IntoIterator<Item = &'f ServiceFeature>,

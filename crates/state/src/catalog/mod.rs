@@ -19,7 +19,6 @@ mod revised_queries;
 mod revisions;
 mod service_change;
 mod shares;
-#[doc(hidden)]
 pub mod sources;
 pub mod watches;
 
@@ -43,7 +42,6 @@ pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
 pub use revisions::{ExpressionEngine, Reviewer, Revising};
-#[doc(hidden)]
 pub use shares::Share;
 
 /// Names that no project can have: in SQL, a project is a schema, and these schemas are about the store itself.
@@ -374,7 +372,6 @@ impl Catalog {
     ///
     /// # Errors
     /// It does not exist. The error suggests the most similar name.
-    #[doc(hidden)]
     pub fn check_project(&self, project: &Name) -> Result<(), Error> {
         let projects = self.projects();
         if projects.contains(&project) {
@@ -401,8 +398,7 @@ impl Catalog {
         self.version += 1;
     }
 
-    /// Returns what this catalog would be after a plan that was made for it. Internal.
-    #[doc(hidden)]
+    /// Returns what this catalog would be after a plan that was made for it.
     #[must_use]
     pub fn with_plan(&self, plan: &Plan) -> Self {
         let mut planned = self.clone();

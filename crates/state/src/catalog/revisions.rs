@@ -28,8 +28,7 @@ const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] =
     (Revision::SEVENTH, Level::KEPT_PAST),
 ];
 
-/// How a request chooses the revisions of its definitions. Internal.
-#[doc(hidden)]
+/// How a request chooses the revisions of its definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Revising {
     /// The latest revision that all nodes can read.
@@ -40,8 +39,7 @@ pub struct Revising {
     pub can_mirror: bool,
 }
 
-/// What the catalog asks a query engine about an expression over some columns. Internal.
-#[doc(hidden)]
+/// What the catalog asks a query engine about an expression over some columns.
 pub trait ExpressionEngine {
     /// Returns its type and inputs in a revision, or what is wrong with it.
     fn check(
@@ -135,8 +133,7 @@ impl Revising {
     }
 }
 
-/// Finds what may be wrong with the definitions of a catalog. Internal.
-#[doc(hidden)]
+/// Finds what may be wrong with the definitions of a catalog.
 #[derive(Clone, Copy)]
 pub struct Reviewer<'a> {
     /// The catalog, which has the views that the definitions read.

@@ -18,8 +18,7 @@ use crate::{Error, access::ShareChange};
 /// The most pairs of a view and a consumer.
 const MOST_SHARES: usize = 10_000;
 
-/// The features of one view that one project may select. Internal.
-#[doc(hidden)]
+/// The features of one view that one project may select.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Share {
     /// The project of the view.
@@ -46,8 +45,7 @@ impl Share {
     }
 }
 
-/// Shares. Internal.
-#[doc(hidden)]
+/// Shares.
 impl Catalog {
     /// All shares, by project, view and consumer.
     pub fn shares(&self) -> impl Iterator<Item = &Share> {

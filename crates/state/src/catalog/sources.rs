@@ -26,24 +26,20 @@ pub const PARTITION: &str = "__partition";
 pub const OFFSET: &str = "__offset";
 /// The names in `from` for what is not in the content of a message.
 pub const ENVELOPE: [&str; 4] = [TIMESTAMP, KEY, PARTITION, OFFSET];
-/// The name of the record of Avro or the message of Protobuf. Other data can have a field with this name. Internal.
-#[doc(hidden)]
+/// The name of the record of Avro or the message of Protobuf. Other data can have a field with this name.
 pub const SCHEMA: &str = "__schema";
 
-/// Whether the event time of a view is [`TIMESTAMP`], instead of a column of its data. Internal.
-#[doc(hidden)]
+/// Whether the event time of a view is [`TIMESTAMP`], instead of a column of its data.
 pub fn is_timed_by_source(view: &ViewDefinition) -> bool {
     view.source_of(&view.event_time) == Some(TIMESTAMP)
 }
 
-/// The name or path that a column has in the data: its `from`, or else its own name. Internal.
-#[doc(hidden)]
+/// The name or path that a column has in the data: its `from`, or else its own name.
 pub fn name_in_data<'v>(view: &'v ViewDefinition, column: &'v Name) -> &'v str {
     view.source_of(column).unwrap_or(column.as_str())
 }
 
-/// Whether a topic has what a `from` names beside the value of a message. Internal.
-#[doc(hidden)]
+/// Whether a topic has what a `from` names beside the value of a message.
 pub fn is_in_envelope(from: &str) -> bool {
     ENVELOPE.contains(&from) || from == SCHEMA || from.split('.').next() == Some(KEY)
 }
@@ -211,8 +207,7 @@ impl FieldCondition {
     }
 }
 
-/// The setting `where` or `deleted` as a JSON object. Internal.
-#[doc(hidden)]
+/// The setting `where` or `deleted` as a JSON object.
 pub fn conditions_json(conditions: &[FieldCondition]) -> String {
     Value::Object(conditions.iter().map(|condition| (condition.path.clone(), condition.written())).collect())
         .to_string()
@@ -228,32 +223,27 @@ impl Source {
             || matches!(self.origin, Origin::Topic { format: MessageFormat::Protobuf, .. })
     }
 
-    /// Whether it has `changes: upsert` or `changes: debezium`, which only topics can have. Internal.
-    #[doc(hidden)]
+    /// Whether it has `changes: upsert` or `changes: debezium`, which only topics can have.
     pub fn is_topic_of_changes(&self) -> bool {
         matches!(self.changes, Some(Changes::Upsert | Changes::Debezium))
     }
 
-    /// Whether it has `changes: mirror` or `compare`. Internal.
-    #[doc(hidden)]
+    /// Whether it has `changes: mirror` or `compare`.
     pub fn mirrors_or_compares(&self) -> bool {
         self.changes == Some(Changes::Mirror) || self.compare.is_some()
     }
 
-    /// Whether it also stores the unchanged rows of each snapshot, as definitions from before level 15 do until they are upgraded. Internal.
-    #[doc(hidden)]
+    /// Whether it also stores the unchanged rows of each snapshot, as definitions from before level 15 do until they are upgraded.
     pub fn stores_whole_snapshots(&self) -> bool {
         self.reads_snapshots() && self.changes.is_none()
     }
 
-    /// Whether it reads its whole table again and again. Internal.
-    #[doc(hidden)]
+    /// Whether it reads its whole table again and again.
     pub fn rereads_table(&self) -> bool {
         self.reads_snapshots() || self.mirrors_or_compares()
     }
 
-    /// Whether it then deletes all rows of its view that the table lacks. Internal.
-    #[doc(hidden)]
+    /// Whether it then deletes all rows of its view that the table lacks.
     pub fn deletes_vanished_rows(&self) -> bool {
         self.rereads_table() && self.changes != Some(Changes::Append)
     }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use lineate_types::{DurationUs, Hash, Name, Past, ViewDefinition};
 use minicbor::{Decode, Encode};
 
-#[doc(hidden)]
 pub use super::accepted_leaks::{AcceptedLeak, Acceptor, LeakKind};
 use super::{
     Catalog,
@@ -17,12 +16,10 @@ use super::{
 pub use lineate_types::watch::{Action, Expectation, Metric, Rule};
 
 /// The end of the name of a view with held rows.
-#[doc(hidden)]
 pub const HELD: &str = "_held";
 /// The feature of such a view that names the rules which a row breaks.
 pub const BROKEN_RULES: &str = "broken_rules";
 /// The name of that feature in the data. It tells the view from one that a user has made.
-#[doc(hidden)]
 pub const FROM_RULES: &str = "lineate:rules";
 /// The view with the results of a project's checks.
 pub const RESULTS: &str = "check_results";
@@ -49,7 +46,6 @@ pub enum Watch {
 
 /// What a view says about its rows.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct ViewWatch {
     /// The view.
     #[n(0)]
@@ -70,7 +66,6 @@ pub struct ViewWatch {
 
 /// A query whose rows are failures.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct Check {
     /// The name.
     #[n(0)]
@@ -85,7 +80,6 @@ pub struct Check {
 
 /// Watches the version of a model that has an alias.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct Monitor {
     /// The model.
     #[n(0)]
@@ -124,7 +118,6 @@ pub struct Monitor {
 
 /// What a version of a model must pass to get an alias.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct Gate {
     /// The name of the test set.
     #[n(0)]
@@ -155,8 +148,7 @@ pub struct Gate {
     pub approvers: Option<Vec<Hash>>,
 }
 
-/// Whether a version has the approval that it needs to get an alias. Internal.
-#[doc(hidden)]
+/// Whether a version has the approval that it needs to get an alias.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApprovalCheck {
     /// The gate has no approvers, or the alias goes back to a version that has had it.
@@ -186,7 +178,6 @@ pub struct WatchChange {
 
 /// A watch in the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct DefinedWatch {
     /// The project.
     #[n(0)]
@@ -329,8 +320,7 @@ impl WatchChange {
     }
 }
 
-/// If one of the [lines](Watch::lines) of a monitor has an approver, replaces its agent by its name. Internal.
-#[doc(hidden)]
+/// If one of the [lines](Watch::lines) of a monitor has an approver, replaces its agent by its name.
 pub fn name_approver(line: &mut String, name_of: impl FnOnce(Hash) -> String) {
     let Some((before, agent)) = line.split_once(APPROVER) else { return };
     // A plan marks the lines that differ.
@@ -383,16 +373,14 @@ impl Catalog {
         }
     }
 
-    /// The `past` of a view, which holds for all its versions. Internal.
-    #[doc(hidden)]
+    /// The `past` of a view, which holds for all its versions.
     pub fn past_of(&self, view: &ViewDefinition) -> Option<Past> {
         self.view_watch(view)?.past
     }
 
-    /// Whether an id occurs once for each key of a view version. Internal.
+    /// Whether an id occurs once for each key of a view version.
     ///
     /// The declaration is about the newest id columns of the view. So it does not hold for a version with other ones, or with none.
-    #[doc(hidden)]
     pub fn has_unique_ids(&self, view: &ViewDefinition) -> bool {
         if self.view_watch(view).is_none_or(|watch| watch.unique_ids.is_none()) || !has_id_columns(view) {
             return false;
@@ -412,15 +400,13 @@ impl Catalog {
         }
     }
 
-    /// The agents of the approvers of an alias of a model; none if it has no gate, or that has none. Internal.
-    #[doc(hidden)]
+    /// The agents of the approvers of an alias of a model; none if it has no gate, or that has none.
     pub fn approvers(&self, project: &Name, model: &Name, alias: &Name) -> &[Hash] {
         let gate = self.monitor(project, model, alias).and_then(|monitor| monitor.gate.as_ref());
         gate.and_then(|gate| gate.approvers.as_deref()).unwrap_or_default()
     }
 
-    /// The aliases of a model whose gates have approvers. Internal.
-    #[doc(hidden)]
+    /// The aliases of a model whose gates have approvers.
     pub fn aliases_with_approvers(&self, project: &Name, model: &Name) -> Vec<&Name> {
         let here = self.watches().filter(|defined| defined.project == *project).map(|defined| &defined.watch);
         let own = here.filter(|watch| matches!(watch, Watch::Monitor(monitor) if monitor.model == *model));

@@ -30,17 +30,14 @@ pub struct Advance {
 
 /// How far the store has taken the rows of a view from where they come from.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum ViewPosition {
     /// The last refresh of a derived view.
     #[n(0)]
     Refresh(#[n(0)] RefreshPosition),
     /// Like [`Self::Refresh`], with what the command does. Only for [`Advance::next`]. Since level 7.
-    #[doc(hidden)]
     #[n(1)]
     Changed(#[n(0)] RefreshPosition, #[n(1)] RefreshChange),
     /// The condition of a fill or a release. Only for [`Advance::next`], and never stored. Since level 7.
-    #[doc(hidden)]
     #[n(2)]
     Unchanged {
         /// The histories that must have got and lost no rows.
@@ -51,20 +48,16 @@ pub enum ViewPosition {
         since: TimestampUs,
     },
     /// A step of the source of the view, which says itself what it expects. Only for [`Advance::next`]. Since level 10.
-    #[doc(hidden)]
     #[n(3)]
     Source(#[n(0)] SourceStep),
     /// Like [`Self::Changed`], with the event times of inputs that the result depends on. It depends on all rows of an input that is not
     /// named. Only for [`Advance::next`]. Since level 16.
-    #[doc(hidden)]
     #[n(4)]
     Scanned(#[n(0)] RefreshPosition, #[n(1)] RefreshChange, #[n(2)] BTreeMap<HistoryId, TimeRange>),
 }
 
 /// What a command does to the refreshes of a derived view.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum RefreshChange {
     /// Adds the result of a query, possibly in place of a refresh that it withdraws.
     #[n(0)]

@@ -11,7 +11,7 @@ use minicbor::{Decode, Encode};
 use super::{FileDraft, OldHashesErasure, RewrittenBlob, RowTableChange, SpineDraft};
 use crate::rows::Exclusion;
 
-/// The tags of keys, by the project and the name of their entity. Internal.
+/// The tags of keys, by the project and the name of their entity.
 pub type TagsByEntity = BTreeMap<(Name, Name), BTreeSet<Hash>>;
 
 /// A step of the erasure of rows. An erasure is known by its number.
@@ -157,7 +157,7 @@ pub struct HistoryErasure {
     pub of_other_keys: Option<RowsOfOtherKeys>,
 }
 
-/// The rows that an erasure has found by a foreign key. Their own keys are not stored, since they tell whom a person dealt with. Internal.
+/// The rows that an erasure has found by a foreign key. Their own keys are not stored, since they tell whom a person dealt with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct RowsOfOtherKeys {
     /// Inclusive bounds of their event times, widened to whole days. `None` if there are no such rows.
@@ -165,7 +165,7 @@ pub struct RowsOfOtherKeys {
     pub period: Option<(TimestampUs, TimestampUs)>,
 }
 
-/// What replaces the hashes of a training set in an erasure. Internal.
+/// What replaces the hashes of a training set in an erasure.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemainingDataset {
     /// See [`CreateDataset::hashes`](super::CreateDataset::hashes).
@@ -234,8 +234,7 @@ pub struct DatasetErasure {
 }
 
 impl RowErasureStep {
-    /// Whether it only records something about keys, and neither begins to erase rows nor continues. Internal.
-    #[doc(hidden)]
+    /// Whether it only records something about keys, and neither begins to erase rows nor continues.
     pub fn only_records(&self) -> bool {
         matches!(
             self,

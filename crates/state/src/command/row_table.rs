@@ -8,7 +8,7 @@ use minicbor::{Decode, Encode};
 
 use super::RewrittenBlob;
 
-/// What the state knows of a row table. The counts and hashes are in its pages. Internal.
+/// What the state knows of a row table. The counts and hashes are in its pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RowTable {
     /// The commitments to the pages.
@@ -31,7 +31,7 @@ pub struct RowTable {
     pub with_old_hashes: PlaceSpans,
 }
 
-/// Replaces the row table of a history. Since level 16. Internal.
+/// Replaces the row table of a history. Since level 16.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct RowTableChange {
     /// The new table.
@@ -45,7 +45,7 @@ pub struct RowTableChange {
     pub rewritten: Vec<RewrittenBlob>,
 }
 
-/// Erases the own hashes of some loads and seals in [`RowTable::with_old_hashes`]. Since level 16. Internal.
+/// Erases the own hashes of some loads and seals in [`RowTable::with_old_hashes`]. Since level 16.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OldHashesErasure {
     /// The erasure.

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
 
-/// Which features the rows of a source lack, and which fields they have instead. Internal.
-#[doc(hidden)]
+/// Which features the rows of a source lack, and which fields they have instead.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct SeenFields {
     /// The fields that were left out. A name can be personal data, so only 16 bits of its hash are kept.
@@ -29,8 +28,7 @@ pub struct SeenFields {
     pub erased_deletions: Option<Vec<i64>>,
 }
 
-/// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000. Internal.
-#[doc(hidden)]
+/// How regularly the field of a feature comes. A file counts as one row, and counts of rows stop at 1,000.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub struct FieldPresence {
     /// How many rows have had it.

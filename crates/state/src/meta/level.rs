@@ -33,7 +33,6 @@ impl Meta {
     }
 
     /// The commit time at which the store reached [`Level::REVISIONS`]. No earlier release has prepared a later write.
-    #[doc(hidden)]
     pub fn revisions_since(&self) -> Option<TimestampUs> {
         self.levels.revisions_since
     }

@@ -20,8 +20,7 @@ pub(super) struct HistoryLoads {
     files: FileTotals,
 }
 
-/// The files that were ever loaded into a history. Internal.
-#[doc(hidden)]
+/// The files that were ever loaded into a history.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct FileTotals {
     /// Their number.
@@ -62,20 +61,17 @@ impl LoadState {
 }
 
 impl Meta {
-    /// The ids of the loads of a history, oldest first. Internal.
-    #[doc(hidden)]
+    /// The ids of the loads of a history, oldest first.
     pub fn load_ids_of(&self, history: HistoryId) -> &[LoadId] {
         self.history_loads.get(&history).map(|loads| loads.ids.as_slice()).unwrap_or_default()
     }
 
-    /// The loads of a history, oldest first. Internal.
-    #[doc(hidden)]
+    /// The loads of a history, oldest first.
     pub fn loads_of(&self, history: HistoryId) -> impl DoubleEndedIterator<Item = (LoadId, &LoadState)> {
         self.load_ids_of(history).iter().filter_map(move |id| self.load_with_id(*id))
     }
 
-    /// The loads of a history that were committed from `first` to `last`, inclusive, oldest first. Internal.
-    #[doc(hidden)]
+    /// The loads of a history that were committed from `first` to `last`, inclusive, oldest first.
     pub fn loads_between(
         &self,
         history: HistoryId,
@@ -86,8 +82,7 @@ impl Meta {
         ids.unwrap_or_default().iter().filter_map(move |id| self.load_with_id(*id))
     }
 
-    /// The loads of a history that were committed after a time, oldest first. Internal.
-    #[doc(hidden)]
+    /// The loads of a history that were committed after a time, oldest first.
     pub fn loads_after(
         &self,
         history: HistoryId,
@@ -96,43 +91,37 @@ impl Meta {
         self.loads_between(history, TimestampUs(time.0.saturating_add(1)), TimestampUs::MAX)
     }
 
-    /// The load of a history that has a commit time. Internal.
-    #[doc(hidden)]
+    /// The load of a history that has a commit time.
     pub fn load_committed_at(&self, history: HistoryId, time: TimestampUs) -> Option<(LoadId, &LoadState)> {
         self.loads_between(history, time, time).next()
     }
 
-    /// The load that has a record. Internal.
-    #[doc(hidden)]
+    /// The load that has a record.
     pub fn load_of_record(&self, record: &Hash) -> Option<(LoadId, &LoadState)> {
         let name = self.ledger.graph().node(*record)?.name?;
         let id = LoadId(name.as_str().strip_prefix('l')?.parse().ok()?);
         self.load_with_id(id).filter(|(_, load)| load.record == *record)
     }
 
-    /// The loads whose ids follow `last`, or all of them, oldest first. Internal.
-    #[doc(hidden)]
+    /// The loads whose ids follow `last`, or all of them, oldest first.
     pub fn loads_following(&self, last: Option<LoadId>) -> impl Iterator<Item = (LoadId, &LoadState)> {
         let first = LoadId(last.map_or(0, |last| last.0.saturating_add(1)));
         self.loads.range(first..).map(|(id, load)| (*id, load))
     }
 
-    /// All fills and releases, oldest first. Internal.
-    #[doc(hidden)]
+    /// All fills and releases, oldest first.
     pub fn filling_loads(&self) -> impl Iterator<Item = (LoadId, &LoadState)> {
         let ids: BTreeSet<LoadId> = self.fills.iter().map(|(_, id)| *id).collect();
         ids.into_iter().filter_map(move |id| self.load_with_id(id))
     }
 
-    /// The fills and releases into a history, oldest first. Internal.
-    #[doc(hidden)]
+    /// The fills and releases into a history, oldest first.
     pub fn filling_loads_of(&self, history: HistoryId) -> impl Iterator<Item = (LoadId, &LoadState)> {
         let fills = self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX)));
         fills.filter_map(move |(_, id)| self.load_with_id(*id))
     }
 
-    /// The loads of any history that have one of these hashes as their name, or as the identity or content of a file, oldest first. Internal.
-    #[doc(hidden)]
+    /// The loads of any history that have one of these hashes as their name, or as the identity or content of a file, oldest first.
     pub fn loads_with_hashes(&self, hashes: &BTreeSet<Hash>) -> Vec<&LoadState> {
         let mut ids: BTreeSet<LoadId> = BTreeSet::new();
         for hash in hashes {
@@ -142,8 +131,7 @@ impl Meta {
         ids.iter().filter_map(|id| self.loads.get(id)).collect()
     }
 
-    /// Counts the files that were ever loaded into a history. Internal.
-    #[doc(hidden)]
+    /// Counts the files that were ever loaded into a history.
     pub fn file_totals(&self, history: HistoryId) -> FileTotals {
         self.history_loads.get(&history).map(|loads| loads.files).unwrap_or_default()
     }

@@ -43,7 +43,6 @@ pub use ledger::ledger_files::{LedgerFile, LedgerFileWriter, NewLedgerFile, stor
 pub use ledger::ledger_state::LedgerState;
 pub use ledger::new_log::begin_new_log;
 use level::Levels;
-#[doc(hidden)]
 pub use lineage::dataset_reach::DatasetReach;
 pub use lineage::gate::EvaluationState;
 pub use lineage::imports::import_tag;
@@ -51,20 +50,15 @@ pub use lineage::load::LoadState;
 pub(crate) use lineage::row_index::RetainedRows;
 pub use lineage::runs::RunFacts;
 pub use lineage::trained::{COMPUTED_CONTRACT_VERSION, CONTRACT_VERSION, DatasetState, ModelState};
-#[doc(hidden)]
 pub use load_index::FileTotals;
 pub use objects::{Objects, StoredObject};
 pub use refreshes::Refreshes;
 pub use removal::erase::Text;
-#[doc(hidden)]
 pub use removal::remaining_rows::RowsHash;
-#[doc(hidden)]
 pub use removal::row_tables::RowArrival;
 pub use removal::withdrawals::Withdrawal;
 use removal::withdrawals::WithdrawalIndex;
-#[doc(hidden)]
 pub use shares::Unsharing;
-#[doc(hidden)]
 pub use sources::StoredSource;
 pub use texts::{SpillFile, SpillWriter, Texts};
 
@@ -229,24 +223,21 @@ impl Meta {
         })
     }
 
-    /// The last load that has filled values into a history, and is not withdrawn. Internal.
-    #[doc(hidden)]
+    /// The last load that has filled values into a history, and is not withdrawn.
     pub fn last_value_fill(&self, history: HistoryId) -> Option<&LoadState> {
         let fills = self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX)));
         let mut loads = fills.rev().filter_map(|(_, id)| self.loads.get(id));
         loads.find(|load| load.fills_values() && self.withdrawn_at(load).is_none())
     }
 
-    /// The last fill or release into a history. Internal.
-    #[doc(hidden)]
+    /// The last fill or release into a history.
     pub fn last_fill(&self, history: HistoryId) -> Option<LoadId> {
         self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX))).next_back().map(|(_, id)| *id)
     }
 
-    /// The commit times of the loads of a history that are not marked as those of a source. Internal.
+    /// The commit times of the loads of a history that are not marked as those of a source.
     ///
     /// Invariant: no withdrawal, erasure or retention removes one, because stored training sets depend on them.
-    #[doc(hidden)]
     pub fn repairing_loads(&self, history: HistoryId) -> Arc<BTreeSet<TimestampUs>> {
         self.repairing_loads.get(&history).cloned().unwrap_or_default()
     }

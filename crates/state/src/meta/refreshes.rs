@@ -27,25 +27,21 @@ pub(super) type RefreshLoads = BTreeMap<LoadId, (RefreshPosition, RefreshChange)
 
 impl Meta {
     /// What a load has added to a derived view. `None` for other loads, and for those from before level 7.
-    #[doc(hidden)]
     pub fn refresh_change(&self, load: LoadId) -> Option<(RefreshPosition, RefreshChange)> {
         self.refresh_loads.get(&load).copied()
     }
 
     /// If a load has only further tombstones of a refresh, returns the load with the result of that refresh.
-    #[doc(hidden)]
     pub fn completed_refresh(&self, load: LoadId) -> Option<LoadId> {
         if let (_, RefreshChange::Tombstones { of }) = self.refresh_change(load)? { Some(of) } else { None }
     }
 
     /// If a load is the copy of a refresh, returns the load whose place it has taken.
-    #[doc(hidden)]
     pub fn copied_refresh(&self, load: LoadId) -> Option<LoadId> {
         if let (_, RefreshChange::Copy { of, .. }) = self.refresh_change(load)? { Some(of) } else { None }
     }
 
     /// The load that has the rows of a load now: its copy if it has one, or else itself.
-    #[doc(hidden)]
     pub fn load_or_copy(&self, load: LoadId) -> LoadId {
         let mut later = self.refresh_loads.range(load..).map(|(id, _)| *id);
         later.find(|id| self.copied_refresh(*id) == Some(load)).unwrap_or(load)
@@ -56,14 +52,12 @@ impl Meta {
         self.refreshes.get(&history)
     }
 
-    /// The refreshes of a history from before level 7, which come before all others. Internal.
-    #[doc(hidden)]
+    /// The refreshes of a history from before level 7, which come before all others.
     pub fn undescribed_refreshes(&self, history: HistoryId) -> impl Iterator<Item = (LoadId, &LoadState)> {
         self.loads_of(history).take_while(|(id, _)| self.refresh_change(*id).is_none())
     }
 
-    /// The time of a refresh that hides all earlier ones from a reader at the event time `at`, with the snapshot `up_to`. Internal.
-    #[doc(hidden)]
+    /// The time of a refresh that hides all earlier ones from a reader at the event time `at`, with the snapshot `up_to`.
     pub fn hiding_refresh(
         &self,
         history: HistoryId,

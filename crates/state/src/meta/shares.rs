@@ -12,8 +12,7 @@ use lineate_types::{Hash, Name};
 use super::{Meta, layout};
 use crate::{Result, access::ShareChange, catalog::Share, codec, level::Level};
 
-/// What revoking shared features affects. Internal.
-#[doc(hidden)]
+/// What revoking shared features affects.
 #[derive(Debug, Default)]
 pub struct Unsharing {
     /// The features that remain shared.
@@ -27,11 +26,10 @@ pub struct Unsharing {
 }
 
 impl Meta {
-    /// Says what revoking shared features would affect. Reads from disk. Internal.
+    /// Says what revoking shared features would affect. Reads from disk.
     ///
     /// # Errors
     /// They are not shared.
-    #[doc(hidden)]
     pub fn unsharing(&self, change: &ShareChange) -> Result<Unsharing> {
         let (kept, lost) = self.catalog.split_share(change)?;
         let (readers, with) = (self.catalog.readers_of_share(&lost), &change.with);

@@ -56,8 +56,7 @@ pub struct StoredSource {
 }
 
 impl StoredSource {
-    /// Whether it has stopped because a reading has exceeded its `max_drift`. Internal.
-    #[doc(hidden)]
+    /// Whether it has stopped because a reading has exceeded its `max_drift`.
     pub fn has_stopped_for_drift(&self) -> bool {
         self.drift.as_ref().is_some_and(|state| !state.shown.is_empty())
     }
@@ -91,8 +90,7 @@ impl Meta {
         self.sources.files.get(&(project.clone(), view.clone()))
     }
 
-    /// How many of [`Self::files_of_source`] were loaded. Internal.
-    #[doc(hidden)]
+    /// How many of [`Self::files_of_source`] were loaded.
     pub fn count_loaded_files(&self, project: &Name, view: &Name) -> usize {
         self.sources.loaded_counts.get(&(project.clone(), view.clone())).copied().unwrap_or(0)
     }

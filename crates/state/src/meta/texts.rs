@@ -85,14 +85,12 @@ impl Texts {
         self.blobs.iter().map(|(name, blob)| (name, blob.referenced))
     }
 
-    /// The number of blobs. Internal.
-    #[doc(hidden)]
+    /// The number of blobs.
     pub fn blob_count(&self) -> usize {
         self.blobs.len()
     }
 
-    /// Whether a blob is in the index. Internal.
-    #[doc(hidden)]
+    /// Whether a blob is in the index.
     pub fn has_blob(&self, blob: &Hash) -> bool {
         self.blobs.contains_key(blob)
     }

@@ -117,8 +117,7 @@ impl Rows {
         Ok(())
     }
 
-    /// The newest version of each copy that gets the rows of a write. Internal.
-    #[doc(hidden)]
+    /// The newest version of each copy that gets the rows of a write.
     pub fn copies_for(&self, part: &PreparedPart) -> Vec<KnownView> {
         let history = self.views.get(&part.view).map(|view| view.definition.history);
         let copies = self.copies.values().filter(|copy| Some(copy.definition.recorded_history()) == history);

@@ -12,7 +12,7 @@ use crate::command::RowsOfOtherKeys;
 const MOST_ENTRIES: usize = 256;
 const DAY_US: i64 = 86_400_000_000;
 
-/// What an erasure has taken from the other keys of a history. Internal.
+/// What an erasure has taken from the other keys of a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ErasedPeriod {
     /// The erasure. `None` if the entry stands for several.
@@ -64,8 +64,7 @@ impl RowsOfOtherKeys {
 }
 
 impl History {
-    /// What its erasures have taken from other keys, oldest first. Internal.
-    #[doc(hidden)]
+    /// What its erasures have taken from other keys, oldest first.
     pub fn erased_periods(&self) -> Vec<ErasedPeriod> {
         match (&self.erased_periods, self.erased) {
             (Some(periods), _) => periods.clone(),

@@ -19,7 +19,7 @@ use crate::{Position, Result, codec};
 /// How long the sweep of a request that allows no time may take before the request is overdue.
 const IMMEDIATE_SWEEP_US: i64 = 3_600_000_000;
 
-/// A request to erase keys of one entity. Internal.
+/// A request to erase keys of one entity.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ErasureRequest {
     /// The project of the entity.
@@ -78,7 +78,7 @@ impl ErasureRequest {
     }
 }
 
-/// All requests, by their numbers, which start at 1. Internal.
+/// All requests, by their numbers, which start at 1.
 #[derive(Debug, Clone, Default)]
 pub struct ErasureRequests {
     all: BTreeMap<u64, Arc<ErasureRequest>>,
@@ -242,7 +242,7 @@ impl Rows {
     }
 }
 
-/// A key that waits for a sweep, as the manifest of a backup lists it. The keys of one request sort next to each other. Internal.
+/// A key that waits for a sweep, as the manifest of a backup lists it. The keys of one request sort next to each other.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaitingKey {
     /// The time of its request.

@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 use super::{Rows, layout};
 use crate::codec;
 
-/// How far the erasure for good of a key has come. Internal.
+/// How far the erasure for good of a key has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum ExclusionState {
@@ -39,7 +39,7 @@ impl ExclusionState {
     }
 }
 
-/// The state of a key that was ever to be erased for good. As text, it is the line of a backup's manifest. Internal.
+/// The state of a key that was ever to be erased for good. As text, it is the line of a backup's manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Exclusion {
     /// The tag of the key.

@@ -28,10 +28,8 @@ pub struct History {
     /// The last erasure of the rows of some keys.
     pub erased: Option<ErasedRows>,
     /// What erasures have taken from other keys. `None` if the last one did not say.
-    #[doc(hidden)]
     pub erased_periods: Option<Vec<super::ErasedPeriod>>,
     /// Ascending spans with the commit times of the rows that have kept a correction from being stored.
-    #[doc(hidden)]
     pub overtaking: Vec<(TimestampUs, TimestampUs)>,
 }
 
@@ -119,7 +117,6 @@ pub struct RunSummary {
     #[n(5)]
     pub bytes: u64,
     /// Where a source has read some of them. Since level 10.
-    #[doc(hidden)]
     #[n(6)]
     pub streamed: Option<Vec<StreamedFrom>>,
 }

@@ -28,14 +28,10 @@ use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition, ViewId};
 
 pub(crate) use copies::copy_part;
 pub use copies::copy_rows;
-#[doc(hidden)]
 pub use erased_periods::ErasedPeriod;
-#[doc(hidden)]
 pub use erasure_requests::{ErasureRequest, ErasureRequests, WaitingKey};
-#[doc(hidden)]
 pub use exclusions::{Exclusion, ExclusionState};
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};
-#[doc(hidden)]
 pub use read_logs::ReadLog;
 pub use row_erasures::{ErasedKey, ErasedRows, KeyTags, RowErasure, RowErasures};
 pub(crate) use row_erasures::{check_key_count, no_erasure};

@@ -17,8 +17,7 @@ const MOST_SPANS: usize = 1_024;
 type CommitSpan = (TimestampUs, TimestampUs);
 
 impl Rows {
-    /// Spans with those of some overtaking commits that a history does not have yet. Internal.
-    #[doc(hidden)]
+    /// Spans with those of some overtaking commits that a history does not have yet.
     pub fn unnoted_overtaking(&self, id: HistoryId, commits: &BTreeSet<TimestampUs>) -> Vec<CommitSpan> {
         let noted = self.history(id).map(|history| history.overtaking.as_slice()).unwrap_or_default();
         let is_noted = |commit: TimestampUs| {

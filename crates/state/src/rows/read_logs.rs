@@ -57,7 +57,6 @@ impl ReadLog {
 
 impl Rows {
     /// The logs of all projects that are or were governed.
-    #[doc(hidden)]
     pub fn read_logs(&self) -> &BTreeMap<Name, ReadLog> {
         &self.read_logs
     }

@@ -69,8 +69,7 @@ pub struct RowErasure {
 }
 
 impl RowErasure {
-    /// The only tag of a placeholder: an erasure without keys, which ends in place of one that waits for lost segments. Internal.
-    #[doc(hidden)]
+    /// The only tag of a placeholder: an erasure without keys, which ends in place of one that waits for lost segments.
     pub const NO_KEY: Hash = Hash::from_bytes([0; 32]);
 
     /// Returns which rows of a key it erases. `None` if none.
@@ -101,8 +100,7 @@ impl ErasedKey {
         self.is_for_good || event_time <= self.until
     }
 
-    /// Whether an event with this created time was known before the erasure. It is then an old one, whatever its event time. Internal.
-    #[doc(hidden)]
+    /// Whether an event with this created time was known before the erasure. It is then an old one, whatever its event time.
     pub fn follows(&self, created_time: TimestampUs) -> bool {
         created_time < self.until
     }
@@ -135,26 +133,22 @@ impl RowErasures {
     }
 
     /// The number of the last [placeholder](RowErasure::NO_KEY), or 0. Copies of segments from before it can have erased rows, although
-    /// the segments were not replaced. Internal.
-    #[doc(hidden)]
+    /// the segments were not replaced.
     pub fn last_placeholder(&self) -> u64 {
         self.last_placeholder
     }
 
-    /// The requests to erase rows before a deadline. Internal.
-    #[doc(hidden)]
+    /// The requests to erase rows before a deadline.
     pub fn requests(&self) -> &ErasureRequests {
         &self.requests
     }
 
-    /// The state of a key, if it was ever to be erased for good. Internal.
-    #[doc(hidden)]
+    /// The state of a key, if it was ever to be erased for good.
     pub fn exclusion(&self, tag: &Hash) -> Option<&Exclusion> {
         self.exclusions.get(tag)
     }
 
-    /// All keys that were ever to be erased for good. Internal.
-    #[doc(hidden)]
+    /// All keys that were ever to be erased for good.
     pub fn exclusions(&self) -> impl Iterator<Item = &Exclusion> {
         self.exclusions.values()
     }

@@ -130,8 +130,7 @@ impl Sessions {
         }
     }
 
-    /// Marks a key as that of a request with predictions. Only for stores of level 9. Internal.
-    #[doc(hidden)]
+    /// Marks a key as that of a request with predictions. Only for stores of level 9.
     pub fn key_of_predictions(mut key: Fingerprint) -> Fingerprint {
         key.0.iter_mut().zip(OF_PREDICTIONS).for_each(|(byte, mark)| *byte = mark);
         key

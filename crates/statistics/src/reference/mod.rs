@@ -1,4 +1,4 @@
-//! What is normal for one column of a training set, and how far a window of served values is from it. Internal.
+//! What is normal for one column of a training set, and how far a window of served values is from it.
 //!
 //! A [`Learner`] counts each window of the training set and returns the [`Reference`]. That counts served values in a [`Tally`], and
 //! returns each statistic with its limit. `docs/design/checks.md` has the formulas.
@@ -138,8 +138,7 @@ impl<'a> Learner<'a> {
         }
     }
 
-    /// Sets the length of a window, which is a day otherwise. Window 0 begins with 1970. Internal.
-    #[doc(hidden)]
+    /// Sets the length of a window, which is a day otherwise. Window 0 begins with 1970.
     #[must_use]
     pub fn with_window_days(self, window_days: f64) -> Self {
         Self { window_days, ..self }

@@ -194,8 +194,7 @@ impl GarbageCollector {
         self.state().count_candidates(blobs)
     }
 
-    /// While [`Self::collect`] calls `referenced`, the only blobs whose references matter. Internal.
-    #[doc(hidden)]
+    /// While [`Self::collect`] calls `referenced`, the only blobs whose references matter.
     pub fn being_checked(&self) -> BTreeSet<Hash> {
         self.state().being_checked()
     }

@@ -76,7 +76,7 @@ struct LeakSearch<'a> {
 }
 
 /// Runs all rules on a training set, at its snapshot. `label` is the column that a model is to predict; without one, that is the only
-/// target of the set. Any node of a cluster can do this. Internal.
+/// target of the set. Any node of a cluster can do this.
 ///
 /// # Errors
 /// The labels have no such column, the rows of the training set were removed, or a file is damaged.

@@ -8,9 +8,8 @@ use lineate_state::catalog::watches::LeakKind;
 /// The most features or columns that a message names.
 const NAMED: usize = 8;
 
-/// The result of [`find_leaks`](super::find_leaks). Internal.
+/// The result of [`find_leaks`](super::find_leaks).
 #[derive(Debug, Clone, Default, PartialEq)]
-#[non_exhaustive]
 pub struct LeakReport {
     /// The column with which the features were compared.
     pub label: Option<String>,
@@ -24,9 +23,8 @@ pub struct LeakReport {
     pub not_checked: Vec<String>,
 }
 
-/// One cause, with what it affects. Internal.
+/// One cause, with what it affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Leak {
     /// The rule that has found it.
     pub kind: LeakKind,
@@ -40,7 +38,7 @@ pub struct Leak {
     pub findings: Vec<LeakFinding>,
 }
 
-/// Whether the store can be sure of a leak. Internal.
+/// Whether the store can be sure of a leak.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Certainty {
     /// The stored times show it.
@@ -49,9 +47,8 @@ pub enum Certainty {
     Suspicion,
 }
 
-/// A feature that a [`Leak`] affects. Internal.
+/// A feature that a [`Leak`] affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeakFinding {
     /// Its column in the training set. `None` for the split.
     pub feature: Option<String>,

@@ -29,7 +29,7 @@ use crate::{
 /// The bytes of the labels' own columns that are assumed for each.
 const LABEL_BYTES: u64 = 64;
 
-/// The training set to make in parts. Internal.
+/// The training set to make in parts.
 pub struct PartsRequest {
     /// The project; `None` means the only one.
     pub project: Option<Name>,
@@ -51,7 +51,7 @@ pub struct PartsRequest {
     pub targets: Targets,
 }
 
-/// How to join the parts. Internal.
+/// How to join the parts.
 pub struct BegunParts {
     /// The signed [`Ticket`].
     pub ticket: Vec<u8>,
@@ -67,7 +67,7 @@ pub struct BegunParts {
     pub bucket_keys: Vec<(Name, KeyType)>,
 }
 
-/// Checks the columns of the labels, and takes the snapshot. Internal.
+/// Checks the columns of the labels, and takes the snapshot.
 ///
 /// # Errors
 /// The labels do not fit the service, the split or a target is invalid, or a node runs a release without training sets in parts.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{DatasetReport, DatasetRequest, Error, LabelOptions, Result, create::create_for};
 
-/// The parts to record. Internal.
+/// The parts to record.
 pub struct PartsToCommit {
     /// What they were joined with.
     pub ticket: Ticket,
@@ -36,7 +36,7 @@ pub(crate) struct JoinedParts {
     location: String,
 }
 
-/// Joins and stores the sample, and records it with the parts. A retry of a session's request returns the first result. Internal.
+/// Joins and stores the sample, and records it with the parts. A retry of a session's request returns the first result.
 ///
 /// # Errors
 /// The receipts do not belong together, the sample has other columns, or rows were erased or removed since the ticket was made.

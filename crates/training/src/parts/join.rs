@@ -31,7 +31,7 @@ use crate::{
 /// The key in the metadata of a file whose random value makes its hash, and so its name, differ from that of every other.
 const ATTEMPT_KEY: &str = "lineate.part";
 
-/// A part that was joined. Internal.
+/// A part that was joined.
 pub struct JoinedPart {
     /// Its file.
     pub part: Part,
@@ -43,7 +43,7 @@ pub struct JoinedPart {
     pub notices: Vec<Notice>,
 }
 
-/// Joins labels, which are an Arrow stream. It proposes no command, so any node can do it. Internal.
+/// Joins labels, which are an Arrow stream. It proposes no command, so any node can do it.
 ///
 /// # Errors
 /// The labels do not fit the service or are too many, a segment is damaged, or the parts of the ticket can no longer be recorded.

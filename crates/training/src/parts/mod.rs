@@ -36,7 +36,7 @@ const NAME_DIGITS: usize = 32;
 /// The name of the labels of a request in errors and notices.
 const LABELS: &str = "the labels";
 
-/// A file of a training set in parts. Internal.
+/// A file of a training set in parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part(pub FileDraft);
 
@@ -47,7 +47,7 @@ impl Part {
     }
 }
 
-/// Refuses a training set in parts or without rows, for a caller that needs all its rows. Internal.
+/// Refuses a training set in parts or without rows, for a caller that needs all its rows.
 ///
 /// # Errors
 /// It is in parts, or its rows were removed.
@@ -58,7 +58,7 @@ pub fn refuse_parts(dataset: &DatasetState) -> Result<()> {
     crate::removed_rows::refuse(dataset)
 }
 
-/// Returns the files of a training set in parts, in the order of its rows. Blocks. Internal.
+/// Returns the files of a training set in parts, in the order of its rows. Blocks.
 ///
 /// # Errors
 /// It is not in parts, or their hashes were erased or are damaged.

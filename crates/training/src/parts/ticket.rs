@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use super::signed::Signer;
 use crate::{Error, Result, targets::TargetPlan};
 
-/// Everything besides the labels that the values of a part depend on. Internal.
+/// Everything besides the labels that the values of a part depend on.
 #[derive(Debug, Clone, Encode, Decode)]
 pub struct Ticket {
     /// Random.

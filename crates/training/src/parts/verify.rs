@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Checks that some bytes are a part of a training set, which has the values that its labels get. In the report, the training set has only
-/// this file and its rows. Internal.
+/// this file and its rows.
 ///
 /// # Errors
 /// There is no such part, its hash was erased, or values differ because rows were erased or removed. Other bytes and other differences are

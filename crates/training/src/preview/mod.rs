@@ -35,7 +35,7 @@ use crate::{
     time_column,
 };
 
-/// The labels of a preview. Internal.
+/// The labels of a preview.
 #[derive(Clone)]
 pub struct PreviewLabels {
     /// At least one. They are read as one table.
@@ -48,7 +48,7 @@ pub struct PreviewLabels {
     pub mode: Option<MatchMode>,
 }
 
-/// A preview whose rows are open. Internal.
+/// A preview whose rows are open.
 pub struct Preview {
     node: Node,
     plan: Arc<ServicePlan>,

@@ -22,7 +22,7 @@ use crate::{
 /// The name of the service that stands for definitions without one.
 const SERVICE: &str = "preview";
 
-/// What a preview computes. Internal.
+/// What a preview computes.
 pub struct PreviewPlan {
     pub(super) plan: Arc<ServicePlan>,
     pub(super) targets: Vec<TargetPlan>,

@@ -202,7 +202,6 @@ fn completes<'v>(
 }
 
 /// Whether the name of a source is a query, and not a path.
-#[doc(hidden)]
 pub fn is_query(text: &str) -> bool {
     is_statement(Tokens::new(text, Backslash::Ordinary))
 }

@@ -151,11 +151,10 @@ pub async fn recall(
 }
 
 /// Like [`recall`], but goes on if a feature cannot be computed with the corrections, such as one that gets too many groups. Also
-/// returns the records of those training sets, each with the reason. Internal.
+/// returns the records of those training sets, each with the reason.
 ///
 /// # Errors
 /// The other errors of [`recall`].
-#[doc(hidden)]
 pub async fn recall_where_possible(
     node: &Node,
     corrections: Corrections,

@@ -37,7 +37,6 @@ use crate::{Result, join::times_of, spine::StoredSpine};
 const RELEASE: TimestampUs = TimestampUs::MAX;
 
 /// What corrections may change, beside what [`recall`](super::recall) has compared.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Uncompared {
     /// The records of training sets and models, each with the first reason that was found.
@@ -74,7 +73,6 @@ struct Search {
 ///
 /// # Errors
 /// A segment or a spine is damaged.
-#[doc(hidden)]
 pub async fn uncompared(
     node: &Node,
     corrections: Corrections,

@@ -21,8 +21,7 @@ use super::{
 };
 use crate::{Result, join::SwappedCommits};
 
-/// How the rows of a history would have been different. Internal.
-#[doc(hidden)]
+/// How the rows of a history would have been different.
 #[derive(Debug, Clone, Default)]
 pub struct Amendment {
     /// The commits that would not have been made, including those of the replacements.
@@ -135,8 +134,7 @@ impl Amendment {
 }
 
 impl RepeatedLookups {
-    /// The same service over amended histories. Internal.
-    #[doc(hidden)]
+    /// The same service over amended histories.
     #[must_use]
     pub fn amended(mut self, amendments: &BTreeMap<HistoryId, Amendment>) -> Self {
         let of_view = |plan: &ViewPlan| amendments.get(&plan.view.recorded_history());
@@ -151,17 +149,15 @@ impl RepeatedLookups {
         self
     }
 
-    /// Whether the view at a position of the plan has ever lost rows, or has some that were created too late. Internal.
-    #[doc(hidden)]
+    /// Whether the view at a position of the plan has ever lost rows, or has some that were created too late.
     pub fn has_losses(&self, view: usize) -> bool {
         self.views.get(view).is_some_and(|open| !open.losses.is_empty() || !open.later_created.is_empty())
     }
 
-    /// Some columns of the output for at least one lookup, each in the mode of its comparison. Internal.
+    /// Some columns of the output for at least one lookup, each in the mode of its comparison.
     ///
     /// # Errors
     /// Those of [`Self::compare`].
-    #[doc(hidden)]
     pub fn columns(
         &self,
         lookups: &LoggedLookups,
@@ -198,8 +194,7 @@ impl RepeatedLookups {
     }
 }
 
-/// The rows in which two columns of a feature have different values, in ascending order. Internal.
-#[doc(hidden)]
+/// The rows in which two columns of a feature have different values, in ascending order.
 pub fn differing_rows(field: &Field, one: &ArrayRef, other: &ArrayRef) -> Vec<usize> {
     if one.to_data() == other.to_data() {
         return Vec::new();

@@ -17,18 +17,16 @@ use crate::Result;
 const ROUNDING_FACTOR: f64 = 1e6;
 
 impl RepeatedLookups {
-    /// Whether an erasure has taken rows of the service from keys that it did not name. Internal.
-    #[doc(hidden)]
+    /// Whether an erasure has taken rows of the service from keys that it did not name.
     pub fn has_other_erasures(&self) -> bool {
         self.views.iter().any(|open| open.losses.has_other_erasures())
     }
 
     /// For each lookup, whether the `corrected` value of a stored feature would be the same with the events that were erased by another key.
-    /// This presumes that the key is the logged one, and that the amended loads have lost no rows. Internal.
+    /// This presumes that the key is the logged one, and that the amended loads have lost no rows.
     ///
     /// # Errors
     /// A sum has an unexpected type.
-    #[doc(hidden)]
     pub fn spared_by_erasures(
         &self,
         lookups: &LoggedLookups,

@@ -64,11 +64,10 @@ pub(super) fn visit_events(
     Ok(())
 }
 
-/// Calls `visit` with the times of each row that was committed after a time, even if it is withdrawn. Blocks. Internal.
+/// Calls `visit` with the times of each row that was committed after a time, even if it is withdrawn. Blocks.
 ///
 /// # Errors
 /// A segment is damaged.
-#[doc(hidden)]
 pub fn visit_ranks_after(rows: &ViewRows, after: TimestampUs, visit: &mut dyn FnMut(&Rank)) -> Result<()> {
     for buckets in BucketRange::all().map(|range| range.buckets()) {
         for run in later_runs_in(rows, &buckets, after) {

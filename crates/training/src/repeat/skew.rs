@@ -15,8 +15,7 @@ use crate::Result;
 /// For how many differences of each column the rows are searched. The search costs the product of lookups and their events.
 const SEARCHED_PER_COLUMN: usize = 100;
 
-/// A logged value that a training set does not have. Internal.
-#[doc(hidden)]
+/// A logged value that a training set does not have.
 #[derive(Debug, Clone)]
 pub struct SkewedValue {
     /// The position of the lookup.
@@ -27,8 +26,7 @@ pub struct SkewedValue {
     pub cause: SkewCause,
 }
 
-/// Why a training set has another value than a log. Internal.
-#[doc(hidden)]
+/// Why a training set has another value than a log.
 #[derive(Debug, Clone)]
 pub enum SkewCause {
     /// The lookup used rows that were withdrawn since.
@@ -41,8 +39,7 @@ pub enum SkewCause {
     OtherRows(Vec<UnseenRows>),
 }
 
-/// The rows of a view that training uses for a lookup, but that were committed after it. Internal.
-#[doc(hidden)]
+/// The rows of a view that training uses for a lookup, but that were committed after it.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UnseenRows {
     /// The position of the view in the plan.
@@ -54,11 +51,10 @@ pub struct UnseenRows {
 }
 
 impl RepeatedLookups {
-    /// The logged values that differ from those of a training set in a mode; `None` means the default of each view. Internal.
+    /// The logged values that differ from those of a training set in a mode; `None` means the default of each view.
     ///
     /// # Errors
     /// Those of [`Self::compare`].
-    #[doc(hidden)]
     pub fn skew(&self, lookups: &LoggedLookups, mode: Option<MatchMode>) -> Result<Vec<SkewedValue>> {
         let training = match mode {
             None => LookupMode::Default(TimestampUs::MAX),

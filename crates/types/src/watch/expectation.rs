@@ -34,7 +34,6 @@ pub enum Metric {
 /// A comparison of a metric with a number, or with a metric of the current version plus a number.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "String")]
-#[non_exhaustive]
 pub struct Expectation {
     /// The metric of the version that is judged.
     pub metric: Metric,
@@ -77,8 +76,7 @@ impl Metric {
     pub const BINARY: [Self; 3] = [Self::Precision, Self::Recall, Self::F1];
     /// Their means over all classes.
     pub const MACRO: [Self; 3] = [Self::PrecisionMacro, Self::RecallMacro, Self::F1Macro];
-    /// Those that expectations can have from level 14 on. Internal.
-    #[doc(hidden)]
+    /// Those that expectations can have from level 14 on.
     pub const OF_LEVEL_14: [Self; 3] = [Self::AveragePrecision, Self::LogLoss, Self::R2];
 
     /// Its name, with the letter `k` for the number that it is displayed with.

@@ -8,7 +8,6 @@ use crate::Name;
 /// A condition that each new row must meet.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Rule {
     /// The name.
     #[n(0)]

@@ -57,7 +57,6 @@ impl Webhook {
     ///
     /// # Errors
     /// A setting is invalid or missing. The error says which.
-    #[doc(hidden)]
     pub fn from_settings(
         url: &str,
         format: Option<&str>,

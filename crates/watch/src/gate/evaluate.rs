@@ -54,7 +54,6 @@ pub struct EvaluationRequest {
 
 /// Which rows are evaluated, and how they are ranked.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct EvaluationOptions {
     /// The part of the test set's split that the outputs are for. `None` for all rows.
     pub split: Option<String>,
@@ -63,7 +62,6 @@ pub struct EvaluationOptions {
     /// The values of `k`. Empty means 10.
     pub k: Vec<u32>,
     /// The agents of the caller's groups that are approvers of a gate of the model.
-    #[doc(hidden)]
     pub approving_groups: BTreeSet<Hash>,
 }
 

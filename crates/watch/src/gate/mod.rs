@@ -42,7 +42,6 @@ const USES: &str = "(uses)";
 const WITHDRAWN: &str = "(withdrawn rows)";
 
 /// What a gate does with a version that learned from withdrawn rows, or was evaluated on other definitions than its own.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OnWithdrawnRows {
     /// The version fails.
@@ -53,7 +52,6 @@ pub enum OnWithdrawnRows {
 
 /// What a gate says about a version.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Trial {
     /// The report.
     pub result: CheckResult,
@@ -107,7 +105,6 @@ pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> R
 ///
 /// # Errors
 /// Those of [`try_gate`].
-#[doc(hidden)]
 pub fn try_gate_with(
     node: &Node,
     model: &ModelState,
@@ -169,8 +166,7 @@ fn judge_lineage(node: &Node, model: &ModelState, on_withdrawn: OnWithdrawnRows,
     }
 }
 
-/// Whether rows were withdrawn, and the lineage of a version has no data by which to rule them out. Blocks. Internal.
-#[doc(hidden)]
+/// Whether rows were withdrawn, and the lineage of a version has no data by which to rule them out. Blocks.
 pub fn lacks_inputs(node: &Node, model: Hash) -> bool {
     {
         let meta = node.meta().read();
@@ -192,8 +188,7 @@ fn made_from(input: &WithdrawnInput) -> String {
     }
 }
 
-/// Says which of these columns a test set lacks, and whether it lacks the part. Internal.
-#[doc(hidden)]
+/// Says which of these columns a test set lacks, and whether it lacks the part.
 pub fn lacks_of(test: &DatasetState, columns: &[&str], part: Option<&str>) -> Vec<String> {
     let of_columns = columns.iter().filter_map(|name| position_of(test, name).err());
     let of_part = part.and_then(|part| check_part(test, part).err());

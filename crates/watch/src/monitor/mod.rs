@@ -50,8 +50,7 @@ const TRIED_VERSIONS: usize = 16;
 const NO_VERSION: &str = "no version has the alias";
 const DAY_US: f64 = 86_400e6;
 
-/// A column in the training set and in a window of predictions. It has values of rows, so it is never recorded. Internal.
-#[doc(hidden)]
+/// A column in the training set and in a window of predictions. It has values of rows, so it is never recorded.
 #[derive(Debug)]
 pub struct Distributions {
     /// The project of the training set.

@@ -25,8 +25,7 @@ const CLASS_CHARACTERS: usize = 200;
 /// Percentiles of fewer numbers are exact.
 const SAMPLED_NUMBERS: usize = 20_000;
 
-/// The outputs of a version in its newest windows. They are values of rows, so they are never recorded. Internal.
-#[doc(hidden)]
+/// The outputs of a version in its newest windows. They are values of rows, so they are never recorded.
 #[derive(Debug, Default)]
 pub struct Outputs {
     /// The start of each window and its number of predictions, oldest first and without a gap. Empty if there is no prediction.
@@ -35,8 +34,7 @@ pub struct Outputs {
     pub series: Vec<OutputSeries>,
 }
 
-/// One number of the predictions over time. Internal.
-#[doc(hidden)]
+/// One number of the predictions over time.
 #[derive(Debug)]
 pub struct OutputSeries {
     /// `output`, an item such as `output[2]`, or the share of a class.

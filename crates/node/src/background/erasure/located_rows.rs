@@ -23,8 +23,7 @@ const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// The most rows that are read at a time. Those of one key can be much larger than the average of their run.
 const BATCH_ROWS: usize = 256;
 
-/// The rows of some entity keys in a view. They stay readable, whatever happens to their segments. Internal.
-#[doc(hidden)]
+/// The rows of some entity keys in a view. They stay readable, whatever happens to their segments.
 pub struct LocatedInView {
     /// The newest version with these rows.
     pub view: Arc<ViewDefinition>,

@@ -179,13 +179,11 @@ impl ReferringRows {
     }
 
     /// The keys that have such rows.
-    #[doc(hidden)]
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.referring.keys().map(Vec::as_slice)
     }
 
     /// Whether the row that wins for a key at a time refers to a wanted entity.
-    #[doc(hidden)]
     pub fn has_winner(&self, key: &[u8], at: TimestampUs, visibility: &Visibility, order: RowOrder) -> bool {
         let winner = |of: &RanksByKey| {
             let visible = of.get(key)?.iter().rev().filter(|rank| visibility.admits(rank, at));

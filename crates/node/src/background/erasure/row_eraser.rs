@@ -75,7 +75,7 @@ pub struct RowEraser {
     query_index: Arc<parking_lot::Mutex<QueryIndex>>,
 }
 
-/// Which records may have a query with an entity key, as far as this process has searched them. Internal.
+/// Which records may have a query with an entity key, as far as this process has searched them.
 #[derive(Debug, Clone, Default)]
 pub struct QueryIndex {
     /// The number of records that were searched.
@@ -139,29 +139,25 @@ impl RowEraser {
         self.turn.clone().lock_owned().await
     }
 
-    /// Checks and records the hashes of the rows of loads and seals. Internal.
-    #[doc(hidden)]
+    /// Checks and records the hashes of the rows of loads and seals.
     pub fn row_hashes(&self) -> RowHashes {
         RowHashes::new(self.replica.clone(), self.compactor.clone())
     }
 
-    /// What the last search for queries has learned. Internal.
-    #[doc(hidden)]
+    /// What the last search for queries has learned.
     pub fn query_index(&self) -> QueryIndex {
         self.query_index.lock().clone()
     }
 
-    /// Replaces [`Self::query_index`] after a search. Internal.
-    #[doc(hidden)]
+    /// Replaces [`Self::query_index`] after a search.
     pub fn set_query_index(&self, index: QueryIndex) {
         *self.query_index.lock() = index;
     }
 
-    /// The erasures that had one of some keys. Blocks. Internal.
+    /// The erasures that had one of some keys. Blocks.
     ///
     /// # Errors
     /// The secret of the store cannot be read at the moment.
-    #[doc(hidden)]
     pub fn erasures_of(&self, keys: &EntityKeys) -> Result<Vec<u64>> {
         let (erased, mut found) = (self.replica.read_erased_keys()?, BTreeSet::new());
         for ((project, entity), keys) in keys {
@@ -219,8 +215,7 @@ impl RowEraser {
         self.replica.foreign_keys(view)
     }
 
-    /// Whether the versions of a view's events that an erased one has replaced go with it. Internal.
-    #[doc(hidden)]
+    /// Whether the versions of a view's events that an erased one has replaced go with it.
     pub fn erases_replaced_versions(&self, view: &ViewDefinition) -> bool {
         self.replica.erases_replaced_versions(view)
     }
@@ -535,8 +530,7 @@ impl RowEraser {
         self.replace_files_and_download(erasure, dataset, lease, spine, files, None).await
     }
 
-    /// Like [`Self::replace_files`], with the hash of the download of the new files. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::replace_files`], with the hash of the download of the new files.
     pub async fn replace_files_and_download(
         &self,
         erasure: u64,
@@ -550,8 +544,7 @@ impl RowEraser {
         self.replace_files_and_hashes(step, lease, None, BTreeSet::new()).await
     }
 
-    /// Like [`Self::replace_files`], and seals the hashes of the new columns and files. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::replace_files`], and seals the hashes of the new columns and files.
     pub async fn replace_files_and_hashes(
         &self,
         mut step: DatasetErasure,

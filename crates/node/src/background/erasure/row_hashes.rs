@@ -50,14 +50,14 @@ const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 /// The text of the assertion that rows were changed.
 const CHANGED: &str = "the rows did not match their hash when an erasure was about to replace it";
 
-/// Checks and records the hashes of the rows of loads and seals. Internal.
+/// Checks and records the hashes of the rows of loads and seals.
 pub struct RowHashes {
     replica: Replica,
     /// While its lock is held, no segment is replaced.
     compactor: Compactor,
 }
 
-/// The loads and seals that were hashed. Internal.
+/// The loads and seals that were hashed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HashedRows {
     /// The number of those that match their hash, or have got one.

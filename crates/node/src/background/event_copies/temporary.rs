@@ -27,8 +27,7 @@ use crate::{
     write::{copy_writer::CopyWriter, moves},
 };
 
-/// The events of a history by another key, with their commit times and ordinals. Internal.
-#[doc(hidden)]
+/// The events of a history by another key, with their commit times and ordinals.
 pub struct TemporaryCopy {
     segments: Vec<Arc<Segment>>,
     replica: Replica,

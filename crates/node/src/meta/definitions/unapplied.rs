@@ -6,8 +6,7 @@ use lineate_state::catalog::{Catalog, Revising, authored};
 use super::{deprecated_views, engine::Engine, identity};
 use crate::Result;
 
-/// The catalog before and after some definitions that are not applied. Internal.
-#[doc(hidden)]
+/// The catalog before and after some definitions that are not applied.
 pub struct Unapplied {
     /// What the store has.
     pub stored: Catalog,

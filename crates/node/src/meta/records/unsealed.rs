@@ -79,11 +79,10 @@ impl UnsealedRuns {
         self.of_views(walk, &asked, None)
     }
 
-    /// Like [`Self::beside`], for the view versions with these records, and only up to a commit time if one is given. Internal.
+    /// Like [`Self::beside`], for the view versions with these records, and only up to a commit time if one is given.
     ///
     /// # Errors
     /// A record is lost or damaged.
-    #[doc(hidden)]
     pub fn of_views(
         &self,
         walk: &WalkPage,

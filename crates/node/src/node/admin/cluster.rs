@@ -19,8 +19,7 @@ pub struct ClusterHandle<'a> {
 }
 
 impl<'a> ClusterHandle<'a> {
-    /// For each range of buckets, the nodes that hold its files. Empty if all nodes hold all files. Internal.
-    #[doc(hidden)]
+    /// For each range of buckets, the nodes that hold its files. Empty if all nodes hold all files.
     pub fn holders_of_ranges(self) -> Vec<Vec<PeerId>> {
         let Ok(placement) = self.node.inner.replica.blobs.placement() else { return Vec::new() };
         let members = placement.members();

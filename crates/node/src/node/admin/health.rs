@@ -70,8 +70,7 @@ impl HealthHandle<'_> {
         self.node.inner.replica.commands.counts()
     }
 
-    /// How often other nodes were asked to confirm reads. Internal.
-    #[doc(hidden)]
+    /// How often other nodes were asked to confirm reads.
     pub fn read_confirmations(self) -> u64 {
         self.node.inner.replica.commands.read_confirmations()
     }

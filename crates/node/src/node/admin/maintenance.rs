@@ -76,8 +76,7 @@ impl MaintenanceHandle<'_> {
         self.node.old_row_remover().remove_old(history, self.node.inner.work.stop()).await
     }
 
-    /// Makes this node remove the rows of older training sets while it leads. Only the first call counts. Internal.
-    #[doc(hidden)]
+    /// Makes this node remove the rows of older training sets while it leads. Only the first call counts.
     pub fn set_training_set_retention(self, kept_for: DurationUs) {
         self.node.inner.background.dataset_retention.enable(kept_for);
     }

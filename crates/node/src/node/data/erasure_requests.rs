@@ -22,11 +22,10 @@ const SWEEP_ORDER: &str = "a sweep of the requests in system.erasures";
 const RESTORED_ORDER: &str = "requested before this store was restored from a backup";
 
 impl ErasuresHandle<'_> {
-    /// Records keys for a sweep. Returns the record and the deadline; for a retry, those of the first attempt. Internal.
+    /// Records keys for a sweep. Returns the record and the deadline; for a retry, those of the first attempt.
     ///
     /// # Errors
     /// This node does not lead, some nodes run an earlier release, or there are too many keys.
-    #[doc(hidden)]
     pub async fn request(
         self,
         requester: &Requester,
@@ -56,11 +55,10 @@ impl ErasuresHandle<'_> {
     }
 
     /// Repeats the requests that a restored store lacks. Call it after the later erasures were repeated. Returns the number of keys that
-    /// wait afterwards. Internal.
+    /// wait afterwards.
     ///
     /// # Errors
     /// A write fails.
-    #[doc(hidden)]
     pub async fn request_again(self, listed: BTreeSet<WaitingKey>) -> Result<usize> {
         let replica = &self.node.inner.replica;
         let mut missing: BTreeMap<(TimestampUs, TimestampUs), TagsByEntity> = BTreeMap::new();
@@ -85,18 +83,16 @@ impl ErasuresHandle<'_> {
         Ok(replica.rows().erasures().requests().waiting_keys().len())
     }
 
-    /// Whether a waiting request needs its sweep now. Internal.
-    #[doc(hidden)]
+    /// Whether a waiting request needs its sweep now.
     pub fn is_sweep_due(self) -> bool {
         let next = self.node.inner.replica.rows().erasures().requests().next_sweep();
         next.is_some_and(|next| next <= self.node.time().now())
     }
 
-    /// Begins a sweep if one is due. It is then completed like an interrupted erasure. The caller holds the turn of the eraser. Internal.
+    /// Begins a sweep if one is due. It is then completed like an interrupted erasure. The caller holds the turn of the eraser.
     ///
     /// # Errors
     /// This node does not lead.
-    #[doc(hidden)]
     pub async fn begin_due_sweep(self) -> Result<()> {
         if self.is_sweep_due() {
             self.begin_sweep().await?;
@@ -104,11 +100,10 @@ impl ErasuresHandle<'_> {
         Ok(())
     }
 
-    /// Begins sweeps of all waiting requests, whether or not they are due. The caller holds the turn of the eraser. Internal.
+    /// Begins sweeps of all waiting requests, whether or not they are due. The caller holds the turn of the eraser.
     ///
     /// # Errors
     /// This node does not lead.
-    #[doc(hidden)]
     pub async fn begin_all_sweeps(self) -> Result<()> {
         let waiting = || self.node.inner.replica.rows().erasures().requests().count_waiting();
         // Each sweep serves at least one request, so new ones cannot keep this going.

@@ -65,11 +65,10 @@ impl<'a> ErasuresHandle<'a> {
         &self.node.inner.background.row_eraser
     }
 
-    /// Like [`RowEraser::count`], and keeps the rows open for reading. Internal.
+    /// Like [`RowEraser::count`], and keeps the rows open for reading.
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub async fn locate_rows(self, keys: &EntityKeys) -> Result<(CountedRows, Vec<LocatedInView>)> {
         let (replica, keys) = (self.node.inner.replica.clone(), keys.clone());
         // Not with low priority, because it locks the rows.
@@ -84,11 +83,10 @@ impl<'a> ErasuresHandle<'a> {
         self.node.inner.replica.erased_keys().await
     }
 
-    /// Like [`Self::erased_keys`], on any node. Blocks. Internal.
+    /// Like [`Self::erased_keys`], on any node. Blocks.
     ///
     /// # Errors
     /// The secret of the store cannot be read at the moment.
-    #[doc(hidden)]
     pub fn read_erased_keys(self) -> Result<ErasedKeys> {
         self.node.inner.replica.read_erased_keys()
     }

@@ -16,11 +16,9 @@ const RESTORED_AT_ONCE: usize = limits::ERASED_KEYS / 16;
 
 impl ErasuresHandle<'_> {
     /// Begins an erasure that keeps its keys out until they are admitted, and returns its number. The caller holds the turn of the eraser.
-    /// Internal.
     ///
     /// # Errors
     /// This node does not lead, some nodes run an earlier release, or there are too many keys.
-    #[doc(hidden)]
     pub async fn begin_for_good(self, requester: &Requester, keys: &EntityKeys, order: &str) -> Result<u64> {
         self.node.inner.replica.require_level(Level::KEPT_PAST).await?;
         let keys = self.tags_of(keys).await?;
@@ -33,11 +31,10 @@ impl ErasuresHandle<'_> {
         }
     }
 
-    /// Lets new rows of keys in again that were erased for good. Returns the record. Internal.
+    /// Lets new rows of keys in again that were erased for good. Returns the record.
     ///
     /// # Errors
     /// This node does not lead, some nodes run an earlier release, or a key is not kept out.
-    #[doc(hidden)]
     pub async fn admit(self, requester: &Requester, keys: &EntityKeys, order: &str) -> Result<Hash> {
         self.node.inner.replica.require_level(Level::KEPT_PAST).await?;
         let keys = self.tags_of(keys).await?;
@@ -47,11 +44,10 @@ impl ErasuresHandle<'_> {
         }
     }
 
-    /// Gives the keys of a restored store the states that they got later. Call it after the later erasures were repeated. Internal.
+    /// Gives the keys of a restored store the states that they got later. Call it after the later erasures were repeated.
     ///
     /// # Errors
     /// A write fails.
-    #[doc(hidden)]
     pub async fn exclude_again(self, mut listed: Vec<Exclusion>) -> Result<()> {
         let replica = &self.node.inner.replica;
         let known = replica.rows().erasures().clone();
@@ -64,11 +60,10 @@ impl ErasuresHandle<'_> {
         Ok(())
     }
 
-    /// How many of some keys are kept out now. Blocks. Internal.
+    /// How many of some keys are kept out now. Blocks.
     ///
     /// # Errors
     /// The secret of the store cannot be read at the moment.
-    #[doc(hidden)]
     pub fn count_kept_out(self, keys: &EntityKeys) -> Result<u64> {
         let (erased, mut count) = (self.read_erased_keys()?, 0);
         for ((project, entity), keys) in keys {

@@ -63,8 +63,7 @@ impl ExportsHandle<'_> {
         }
     }
 
-    /// The time up to which the last complete backup restores, if this node was told of one. Reads a file. Internal.
-    #[doc(hidden)]
+    /// The time up to which the last complete backup restores, if this node was told of one. Reads a file.
     pub fn last_backup(self) -> Option<TimestampUs> {
         let text = fs::read_to_string(self.node.data_dir().path().join(LAST_BACKUP)).ok()?;
         text.strip_suffix('\n')?.parse().ok().map(TimestampUs)

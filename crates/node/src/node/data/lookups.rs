@@ -47,11 +47,10 @@ impl LookupsHandle<'_> {
     }
 
     /// Waits until read points have reached a time of day, unless it is in the future. They stay behind the clock while a write is
-    /// under way, so without this a caller's "now" can seem to be in the future. Internal.
+    /// under way, so without this a caller's "now" can seem to be in the future.
     ///
     /// # Errors
     /// Returns an error if the leader of the cluster cannot be reached.
-    #[doc(hidden)]
     pub async fn catch_up_to(self, time: TimestampUs) -> Result<()> {
         // A log without disk space cannot reserve later times, so waiting would not help.
         if time <= self.node.time().now() && self.node.inner.replica.commands.check_space().is_ok() {
@@ -169,14 +168,12 @@ impl LookupsHandle<'_> {
         self.node.inner.online.is_filling_tables()
     }
 
-    /// What to tell an operator if the rows that services read do not fit into memory. Internal.
-    #[doc(hidden)]
+    /// What to tell an operator if the rows that services read do not fit into memory.
     pub fn memory_warning(self) -> Option<String> {
         self.node.inner.online.memory_warning()
     }
 
-    /// Whether all rows that services read are in memory, except expired ones. Internal.
-    #[doc(hidden)]
+    /// Whether all rows that services read are in memory, except expired ones.
     pub fn has_all_in_memory(self) -> bool {
         self.node.inner.online.has_all_in_memory()
     }

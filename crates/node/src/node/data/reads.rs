@@ -33,20 +33,17 @@ pub struct ReadsHandle<'a> {
 
 impl ReadsHandle<'_> {
     /// Resolves a plan again, so that it counts only the failed expressions of one caller.
-    #[doc(hidden)]
     pub fn unshared_plan(self, shared: &ServicePlan) -> Result<Arc<ServicePlan>> {
         let replica = &self.node.inner.replica;
         Ok(Arc::new(ServicePlan::of(replica.meta().catalog(), &shared.service, replica.expressions)?))
     }
 
     /// Resolves a service with a catalog that has its views. Neither has to be applied.
-    #[doc(hidden)]
     pub fn plan_in(self, catalog: &Catalog, service: &ServiceDefinition) -> Result<ServicePlan> {
         ServicePlan::of(catalog, service, self.node.inner.replica.expressions)
     }
 
     /// Returns the times for which a service cannot answer in a mode, at a snapshot. Blocks.
-    #[doc(hidden)]
     pub fn known_time_gaps(
         self,
         plan: &ServicePlan,
@@ -61,7 +58,6 @@ impl ReadsHandle<'_> {
     }
 
     /// Refuses a time for which a view cannot answer in a mode, at a snapshot. Blocks.
-    #[doc(hidden)]
     pub fn check_known_time(
         self,
         view: &ViewDefinition,
@@ -75,20 +71,17 @@ impl ReadsHandle<'_> {
     }
 
     /// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks.
-    #[doc(hidden)]
     pub fn kept_load(self, load: &LoadState) -> Result<Option<LoadState>> {
         kept_load(&self.node.inner.replica, load)
     }
 
     /// Resolves definitions without applying them. Blocks.
-    #[doc(hidden)]
     pub fn unapplied(self, file: &authored::Definitions, revising: Revising) -> Result<Unapplied> {
         Unapplied::of(&self.node.inner.replica, file, revising)
     }
 
     /// Sorts the events of `original` by the keys of `copy`, up to a time as in [`Self::open_rows`]. `foreign_keys` are those that
     /// `original` has once the copy exists.
-    #[doc(hidden)]
     pub async fn copy_events(
         self,
         original: Arc<ViewDefinition>,
@@ -161,7 +154,6 @@ impl ReadsHandle<'_> {
     ///
     /// # Errors
     /// Returns an error if a segment is missing or damaged.
-    #[doc(hidden)]
     pub async fn open_held(
         self,
         held: ViewDefinition,

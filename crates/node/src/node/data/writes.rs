@@ -44,11 +44,10 @@ impl<'a> WritesHandle<'a> {
     }
 
     /// Makes files of this machine uploads for a load, without copying them. Calls `on_bytes` with the number of bytes hashed so far. The
-    /// paths must never come from a request. Internal.
+    /// paths must never come from a request.
     ///
     /// # Errors
     /// Returns an error if there are too many uploads, or if a file cannot be read in place.
-    #[doc(hidden)]
     pub async fn upload_in_place(
         self,
         paths: Vec<PathBuf>,
@@ -63,11 +62,10 @@ impl<'a> WritesHandle<'a> {
     }
 
     /// The loads of a view that have a row with the key and the event time of one of the first rows of a file, with the names of their
-    /// files. Internal.
+    /// files.
     ///
     /// # Errors
     /// The file does not fit, the cluster has no leader, or a segment is damaged.
-    #[doc(hidden)]
     pub async fn overlapping_loads(
         self,
         view: &ViewDefinition,
@@ -91,11 +89,10 @@ impl<'a> WritesHandle<'a> {
         self.node.inner.replica.require_level(level).await
     }
 
-    /// Checks that a push or a load into a view can do what its request says about earlier labels. Internal.
+    /// Checks that a push or a load into a view can do what its request says about earlier labels.
     ///
     /// # Errors
     /// The view cannot keep the past, or some nodes run an earlier release, which would ignore the request.
-    #[doc(hidden)]
     pub async fn check_past(self, view: &ViewDefinition, past: Past) -> Result<()> {
         if past == Past::Keep && view.created_time.is_none() {
             return Err(Error::Invalid(format!(
@@ -173,11 +170,10 @@ impl<'a> WritesHandle<'a> {
         Ok(self.with_memory_warning(report).await)
     }
 
-    /// Makes some files the only load of a view. Returns `None` if that needs a withdrawal, unless the caller `may_withdraw`. Internal.
+    /// Makes some files the only load of a view. Returns `None` if that needs a withdrawal, unless the caller `may_withdraw`.
     ///
     /// # Errors
     /// Those of [`Self::ingest_replacing`], the files have no rows, or the view was written to meanwhile.
-    #[doc(hidden)]
     pub async fn replace_all(
         self,
         requester: Requester,
@@ -225,11 +221,10 @@ impl<'a> WritesHandle<'a> {
         self.plan_load(principal, request.into(), None, progress).await
     }
 
-    /// Like [`Self::plan_ingest`], or with `all` for [`Self::replace_all`]. Internal.
+    /// Like [`Self::plan_ingest`], or with `all` for [`Self::replace_all`].
     ///
     /// # Errors
     /// Those of the load.
-    #[doc(hidden)]
     pub async fn plan_load(
         self,
         principal: &Principal,
@@ -279,8 +274,7 @@ impl<'a> WritesHandle<'a> {
         self.node.tasks().work(filling).await
     }
 
-    /// Guards copies of the rows of a view into itself. Internal.
-    #[doc(hidden)]
+    /// Guards copies of the rows of a view into itself.
     pub fn copy_guard(self, principal: &Principal, view: &lineate_types::ViewDefinition) -> CopyGuard {
         CopyGuard::new(&self.node.inner.replica, &self.node.inner.pauses, principal, view, view)
     }
@@ -299,11 +293,10 @@ impl<'a> WritesHandle<'a> {
         write::withdraw(&self.node.inner.replica, principal, request).await
     }
 
-    /// Withdraws one file of a load, or only checks that it can. The rows of the other files become a new load. Internal.
+    /// Withdraws one file of a load, or only checks that it can. The rows of the other files become a new load.
     ///
     /// # Errors
     /// The load has no such file, its other rows cannot keep their rank, or the disk is full. Then nothing is withdrawn.
-    #[doc(hidden)]
     pub async fn withdraw_file(
         self,
         principal: &Principal,
@@ -393,11 +386,10 @@ impl<'a> WritesHandle<'a> {
         self.open(principal, Command::OpenKeyedSession(key)).await
     }
 
-    /// Like [`Self::keyed_session`], for a request with predictions. These sessions evict no others. Internal.
+    /// Like [`Self::keyed_session`], for a request with predictions. These sessions evict no others.
     ///
     /// # Errors
     /// Some nodes run an earlier release, or this node does not lead.
-    #[doc(hidden)]
     pub async fn predictions_session(
         self,
         principal: &Principal,
@@ -415,11 +407,10 @@ impl<'a> WritesHandle<'a> {
     }
 
     /// Changes a batch so that only the first row of each key gets into the view, and later ones are held. Other batches with one of its
-    /// keys wait here until it is written or dropped. `held_view` is only awaited if there are later rows. Internal.
+    /// keys wait here until it is written or dropped. `held_view` is only awaited if there are later rows.
     ///
     /// # Errors
     /// This node does not lead, a segment is damaged, or `held_view` fails or lacks a column.
-    #[doc(hidden)]
     pub async fn hold_later_rows<E: From<Error>>(
         self,
         pusher: &Pusher,
@@ -437,8 +428,6 @@ impl<'a> WritesHandle<'a> {
         )
     }
 
-    /// Internal.
-    #[doc(hidden)]
     pub fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
         let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());

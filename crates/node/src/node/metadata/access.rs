@@ -29,11 +29,10 @@ impl AccessHandle<'_> {
             .await
     }
 
-    /// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider. Internal.
+    /// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider.
     ///
     /// # Errors
     /// Returns the errors of [`Self::grant_access`], or an error if a node runs a release that does not know such a role or caller.
-    #[doc(hidden)]
     pub async fn grant_role(self, requester: Requester, caller: Principal, grant: RoleGrant) -> Result<()> {
         self.node
             .change(
@@ -42,11 +41,10 @@ impl AccessHandle<'_> {
             .await
     }
 
-    /// Governs a project and keeps its reads for some time. `None` ends that. Internal.
+    /// Governs a project and keeps its reads for some time. `None` ends that.
     ///
     /// # Errors
     /// Returns an error if the time is out of range, if there is nothing to end, or if a node runs a release that cannot do this.
-    #[doc(hidden)]
     pub async fn govern(self, requester: Requester, project: Name, keep_us: Option<i64>) -> Result<()> {
         self.node
             .change(
@@ -55,11 +53,10 @@ impl AccessHandle<'_> {
             .await
     }
 
-    /// Shares features with another project. Internal.
+    /// Shares features with another project.
     ///
     /// # Errors
     /// Returns an error if they do not exist, or if a node runs a release that cannot do this.
-    #[doc(hidden)]
     pub async fn share(self, requester: Requester, change: ShareChange) -> Result<()> {
         let change = AccessChange::Share(change);
         self.node
@@ -67,11 +64,10 @@ impl AccessHandle<'_> {
             .await
     }
 
-    /// Revokes shared features. Internal.
+    /// Revokes shared features.
     ///
     /// # Errors
     /// Returns an error if they are not shared, or if a node runs a release that cannot do this.
-    #[doc(hidden)]
     pub async fn unshare(self, requester: Requester, change: ShareChange) -> Result<()> {
         let change = AccessChange::Unshare(change);
         self.node
@@ -90,11 +86,10 @@ impl AccessHandle<'_> {
             .await
     }
 
-    /// Revokes the role of a caller for one project. Internal.
+    /// Revokes the role of a caller for one project.
     ///
     /// # Errors
     /// Returns an error if it has none, or if a node runs a release that cannot do this.
-    #[doc(hidden)]
     pub async fn revoke_role(self, requester: Requester, caller: Principal, project: Name) -> Result<()> {
         self.node
             .change(|node| async move {

@@ -83,8 +83,7 @@ impl DefinitionsHandle<'_> {
     }
 
     /// Returns how a request chooses revisions. While a node of the cluster cannot read the latest one, new names get an earlier one,
-    /// and an upgrade is refused. Internal.
-    #[doc(hidden)]
+    /// and an upgrade is refused.
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
         let replica = &self.node.inner.replica;
         match replica.require_level(Level::FEEDS).await {
@@ -98,8 +97,7 @@ impl DefinitionsHandle<'_> {
         Ok(Revising::at(replica.meta().level(), upgrade))
     }
 
-    /// The expressions and queries that a file adds or changes, each as a statement. Empty from level 18 on, which has all SQL. Internal.
-    #[doc(hidden)]
+    /// The expressions and queries that a file adds or changes, each as a statement. Empty from level 18 on, which has all SQL.
     pub async fn sql_to_check(self, file: &authored::Definitions, revising: Revising) -> Result<Vec<String>> {
         if self.node.inner.replica.meta().level() >= Level::KEPT_PAST {
             return Ok(Vec::new());
@@ -132,8 +130,7 @@ impl DefinitionsHandle<'_> {
         Ok(statements)
     }
 
-    /// Makes sure that all nodes can read some statements. One of an earlier release would store them, but fail to compute them. Internal.
-    #[doc(hidden)]
+    /// Makes sure that all nodes can read some statements. One of an earlier release would store them, but fail to compute them.
     pub async fn require_sql(
         self,
         statements: Vec<String>,
@@ -144,8 +141,7 @@ impl DefinitionsHandle<'_> {
         self.node.inner.replica.require_level(needed.unwrap_or(Level::FIRST)).await
     }
 
-    /// What reviews the expressions of definitions. Internal.
-    #[doc(hidden)]
+    /// What reviews the expressions of definitions.
     pub fn expression_engine(self) -> impl ExpressionEngine + use<> {
         meta::Engine(self.node.inner.replica.expressions)
     }
@@ -311,8 +307,7 @@ impl DefinitionsHandle<'_> {
         self.apply_revising(requester, file, intent, self.revising(false).await?, progress).await
     }
 
-    /// Plans or applies a definition file. Internal.
-    #[doc(hidden)]
+    /// Plans or applies a definition file.
     pub async fn apply_revising(
         self,
         requester: Requester,
@@ -325,8 +320,7 @@ impl DefinitionsHandle<'_> {
         self.apply_guarded(requester, file, intent, revising, progress, allow_all).await
     }
 
-    /// Like [`Self::apply_revising`], but applies nothing if `guard` refuses the plan. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::apply_revising`], but applies nothing if `guard` refuses the plan.
     pub async fn apply_guarded(
         self,
         requester: Requester,

@@ -43,32 +43,27 @@ impl RecordsHandle<'_> {
         self.node.inner.replica.require_level(Level::WITHDRAWALS).await
     }
 
-    /// Checks that all nodes can repeat a split with a gap. Internal.
-    #[doc(hidden)]
+    /// Checks that all nodes can repeat a split with a gap.
     pub async fn require_split_gaps(self) -> Result<()> {
         self.node.inner.replica.require_level(Level::SKEW).await
     }
 
-    /// Checks that all nodes can record the part and the groups of an evaluation. Internal.
-    #[doc(hidden)]
+    /// Checks that all nodes can record the part and the groups of an evaluation.
     pub async fn require_evaluation_options(self) -> Result<()> {
         self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
     }
 
-    /// Checks that all nodes can record targets. Internal.
-    #[doc(hidden)]
+    /// Checks that all nodes can record targets.
     pub async fn require_targets(self) -> Result<()> {
         self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
     }
 
-    /// Checks that all nodes can record a training set in parts. Internal.
-    #[doc(hidden)]
+    /// Checks that all nodes can record a training set in parts.
     pub async fn require_parts(self) -> Result<()> {
         self.node.inner.replica.require_level(Level::PARTS).await
     }
 
-    /// Returns a key for one purpose that only the nodes of this store know. Blocks. Internal.
-    #[doc(hidden)]
+    /// Returns a key for one purpose that only the nodes of this store know. Blocks.
     pub fn derived_key(self, purpose: &'static str) -> Result<Hash> {
         self.node.inner.replica.derived_key(purpose)
     }
@@ -132,11 +127,10 @@ impl RecordsHandle<'_> {
     }
 
     /// The parameters that say which inputs of a query had no rows up to a commit time; none for another job. Call [`Self::of_rows`]
-    /// first, because pushed rows have no record until it seals them. Internal.
+    /// first, because pushed rows have no record until it seals them.
     ///
     /// # Errors
     /// The node is not a view or service that exists.
-    #[doc(hidden)]
     pub fn empty_inputs(
         self,
         job: &Name,
@@ -219,21 +213,19 @@ impl RecordsHandle<'_> {
         Ok(replica.commands.propose_with_texts(texts, requester.position, command).await?.reply)
     }
 
-    /// Records the salted hash of the explanation of a prediction of a model version. Returns the id of the record. Internal.
+    /// Records the salted hash of the explanation of a prediction of a model version. Returns the id of the record.
     ///
     /// # Errors
     /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
-    #[doc(hidden)]
     pub async fn record_explanation(self, principal: &Principal, model: Hash, hash: Hash) -> Result<Hash> {
         let command = move |hash: Hash| Command::RecordExplanation { model, hash };
         self.record_text(principal, Level::GOVERNANCE, hash.to_string(), command).await
     }
 
-    /// Records a text that names the replacements of a load. Returns the id of the record. Internal.
+    /// Records a text that names the replacements of a load. Returns the id of the record.
     ///
     /// # Errors
     /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
-    #[doc(hidden)]
     pub async fn record_replacement(self, principal: &Principal, load: Hash, text: String) -> Result<Hash> {
         let command = move |note: Hash| Command::RecordReplacement { load, note };
         self.record_text(principal, Level::SHARES, text, command).await
@@ -296,11 +288,10 @@ impl RecordsHandle<'_> {
             .await
     }
 
-    /// Records that a principal approves a model version for an alias. `groups` are the agents of its groups. Internal.
+    /// Records that a principal approves a model version for an alias. `groups` are the agents of its groups.
     ///
     /// # Errors
     /// The version does not exist, or a node runs an earlier release.
-    #[doc(hidden)]
     pub async fn approve_for(
         self,
         requester: Requester,

@@ -32,8 +32,7 @@ pub(super) struct RecordedFile {
     pub(super) ordinals: Range<u64>,
 }
 
-/// The path in the name of a file that a source has read, without its version. `None` for other files. Internal.
-#[doc(hidden)]
+/// The path in the name of a file that a source has read, without its version. `None` for other files.
 pub fn watched_path(name: &str) -> Option<&str> {
     let (path, version) = name.rsplit_once(" (")?;
     version.contains(" bytes, ").then_some(path)

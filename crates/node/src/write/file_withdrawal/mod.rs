@@ -37,7 +37,7 @@ use crate::{Error, Result};
 /// How often the rows are copied before the request fails.
 const ATTEMPTS: usize = 4;
 
-/// A file to withdraw. Internal.
+/// A file to withdraw.
 #[derive(Debug, Clone)]
 pub struct FileWithdrawalRequest {
     /// A load that has brought it.
@@ -50,7 +50,7 @@ pub struct FileWithdrawalRequest {
     pub is_plan: bool,
 }
 
-/// A file that is withdrawn, or would be. Internal.
+/// A file that is withdrawn, or would be.
 #[derive(Debug, Clone)]
 pub struct WithdrawnFile {
     /// The last load that has had its rows.

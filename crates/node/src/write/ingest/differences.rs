@@ -19,8 +19,7 @@ use crate::{
     },
 };
 
-/// The files of a request, and the versions that get their rows. Internal.
-#[doc(hidden)]
+/// The files of a request, and the versions that get their rows.
 pub struct UploadedTable {
     /// The version that was asked for.
     pub view: ViewDefinition,

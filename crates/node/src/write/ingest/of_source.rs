@@ -39,11 +39,10 @@ pub struct SourceFile {
 }
 
 impl SourceFile {
-    /// Sends its canonical rows for a view, until they are no longer received. Internal.
+    /// Sends its canonical rows for a view, until they are no longer received.
     ///
     /// # Errors
     /// It does not fit.
-    #[doc(hidden)]
     pub async fn send_rows(
         &self,
         replica: &Replica,
@@ -63,8 +62,7 @@ impl SourceFile {
     }
 }
 
-/// A file of a mirrored folder, as the lineage has it. Internal.
-#[doc(hidden)]
+/// A file of a mirrored folder, as the lineage has it.
 #[derive(Debug, Clone)]
 pub struct ComparedFile {
     pub(super) name: String,
@@ -103,8 +101,7 @@ impl ComparedFile {
     }
 }
 
-/// What a source loads. Internal.
-#[doc(hidden)]
+/// What a source loads.
 pub struct SourceLoad {
     /// The versions that get the rows.
     pub receivers: Vec<Receiver>,
@@ -117,8 +114,6 @@ pub struct SourceLoad {
     pub requester: Requester,
 }
 
-/// Internal.
-#[doc(hidden)]
 #[derive(Clone)]
 pub enum SourceRows {
     /// Files that all versions read.

@@ -14,8 +14,6 @@ use crate::{
     write::{CopyGuard, Receiver, RecentNotices, Replaced, WithdrawRequest},
 };
 
-/// Internal.
-#[doc(hidden)]
 pub struct ReplayLoad {
     /// The newest version of its history, with the names that its columns have in the file.
     pub view: ViewDefinition,

@@ -425,8 +425,7 @@ fn is_id(view: &ViewDefinition, feature: &Feature) -> bool {
     matches!(&view.identity, Some(EventIdentity::Columns(ids)) if ids.contains(&feature.column))
 }
 
-/// Whether another view is computed from these rows through a version with `identity: row`. Internal.
-#[doc(hidden)]
+/// Whether another view is computed from these rows through a version with `identity: row`.
 pub fn is_read_without_ids(replica: &Replica, view: &ViewDefinition) -> bool {
     let meta = replica.meta();
     let mut inputs = meta

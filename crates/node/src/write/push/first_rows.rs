@@ -37,8 +37,7 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// What `broken_rules` says about a row that is held because its key was written before. Internal.
-#[doc(hidden)]
+/// What `broken_rules` says about a row that is held because its key was written before.
 pub const LATER_ROW: &str = "(not the first row)";
 /// A segment with fewer keys is always opened. Compactions soon merge it.
 const LARGE_SEGMENT_KEYS: u64 = 256 * 1024;

@@ -107,8 +107,7 @@ impl Pace {
 }
 
 impl Online {
-    /// Keeps row files in a directory, which is private to this node. Internal.
-    #[doc(hidden)]
+    /// Keeps row files in a directory, which is private to this node.
     #[must_use]
     pub fn with_row_files(self, directory: PathBuf) -> Self {
         let files = RowFiles::new(directory, self.most_open_files());

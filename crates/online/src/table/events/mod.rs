@@ -94,8 +94,7 @@ pub(crate) struct KeyedTree<'k> {
     pub(crate) tree: EventTree,
 }
 
-/// Estimates of the memory that lookups of some aggregates need. Internal.
-#[doc(hidden)]
+/// Estimates of the memory that lookups of some aggregates need.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WindowMemory {
     /// For each event within the longest window.

@@ -8,8 +8,7 @@ use lineate_types::{DataType, Name, ServiceDefinition, ViewDefinition};
 
 use super::{KEY, LOOKED_UP_AT, MODEL, OUTPUT, SERVICE, TIME, column_name, columns_of, names_for, titles_of};
 
-/// The columns of a log, with those that some predictions add to it. Internal.
-#[doc(hidden)]
+/// The columns of a log, with those that some predictions add to it.
 #[derive(Debug, Default)]
 pub struct LogLayout {
     types: BTreeMap<String, DataType>,

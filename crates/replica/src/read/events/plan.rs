@@ -105,7 +105,6 @@ impl EventPlan {
     }
 
     /// Returns what the versions of an event are compared by.
-    #[doc(hidden)]
     #[inline]
     pub fn rank_of(&self, stored: Rank, visibility: &Visibility) -> Rank {
         self.ranking.window_key(stored, &visibility.corrections)

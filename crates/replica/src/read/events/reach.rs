@@ -17,11 +17,10 @@ const PRECISION_ROWS: usize = limits::SEGMENT_PAGE_ROWS;
 const SEARCHED_ROWS: usize = 8 * PRECISION_ROWS;
 
 impl EventPlan {
-    /// Those of the rows of a key in a run that have some event times, and a few pages of others. Internal.
+    /// Those of the rows of a key in a run that have some event times, and a few pages of others.
     ///
     /// # Errors
     /// Returns an error if the run cannot be read.
-    #[doc(hidden)]
     pub fn rows_around(
         run: &dyn RowSource,
         rows: Range<u32>,
@@ -35,7 +34,6 @@ impl EventPlan {
     ///
     /// # Errors
     /// Returns an error if the run cannot be read.
-    #[doc(hidden)]
     pub fn rows_since(
         run: &dyn RowSource,
         rows: Range<u32>,

@@ -11,7 +11,6 @@ use crate::{Cancellation, Result, replica::Replica};
 
 /// How a load would change what lookups return now. A missing value counts as null.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ChangedValues {
     /// The keys in the load.
     pub keys: u64,

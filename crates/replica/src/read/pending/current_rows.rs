@@ -31,7 +31,7 @@ use crate::{
 const BATCH_BYTES: usize = 32 * 1024 * 1024;
 const BATCH_KEYS: usize = 65_536;
 
-/// The segments of a load, as if they were committed right after `up_to`. Internal.
+/// The segments of a load, as if they were committed right after `up_to`.
 #[derive(Clone, Copy)]
 pub struct PendingLoad<'a> {
     /// The replica that has the segments.
@@ -48,7 +48,7 @@ pub struct PendingLoad<'a> {
     pub cancellation: &'a Cancellation,
 }
 
-/// Some keys with their rows before and after a load. Internal.
+/// Some keys with their rows before and after a load.
 pub struct ComparedKeys<'k> {
     /// None of them is `None`.
     pub keys: &'k [Option<EntityKey>],
@@ -60,7 +60,7 @@ pub struct ComparedKeys<'k> {
     pub after: CurrentRows,
 }
 
-/// What a lookup of some keys returns. Internal.
+/// What a lookup of some keys returns.
 #[derive(Clone)]
 pub struct CurrentRows {
     /// `None` for a key without a row.

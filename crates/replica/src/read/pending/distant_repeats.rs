@@ -28,7 +28,7 @@ struct RepeatSearch<'a> {
 }
 
 /// Counts the rows of some uncommitted segments that have the key, times and id of a row in a later one. Rows that share these within a
-/// segment count once. Blocks. Internal.
+/// segment count once. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged, or the caller disconnected.

@@ -25,7 +25,7 @@ pub use value_files::{MatchedValues, ValueFiles};
 use super::HistoryRuns;
 use crate::{Result, replica::Replica};
 
-/// A number of rows of a load. Internal.
+/// A number of rows of a load.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LoadCount {
     /// The rows that were found.

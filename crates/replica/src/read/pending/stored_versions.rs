@@ -150,8 +150,7 @@ pub(super) fn schema_of_ids(view: &ViewDefinition) -> ViewSchema {
     ViewSchema::of(&narrow)
 }
 
-/// The ranks of rows with the columns of `schema.stored(true)`. Internal.
-#[doc(hidden)]
+/// The ranks of rows with the columns of `schema.stored(true)`.
 pub fn ranks_of(rows: &RecordBatch, schema: &ViewSchema) -> Vec<Rank> {
     let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>();
     let commit_times = rows.column(schema.deleted() + 1).as_primitive::<TimestampMicrosecondType>();

@@ -53,7 +53,6 @@ pub struct ValueFiles {
 
 /// How values were matched with the rows of a view.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MatchedValues {
     /// The rows of the view that get other values.
     pub changed: u64,
@@ -105,8 +104,7 @@ impl ValueFiles {
         Self { schema: ViewSchema::of(view), segments, features: view.features.clone() }
     }
 
-    /// Sets only some of the features that the files have. Internal.
-    #[doc(hidden)]
+    /// Sets only some of the features that the files have.
     #[must_use]
     pub fn setting(self, features: Vec<Feature>) -> Self {
         Self { features, ..self }

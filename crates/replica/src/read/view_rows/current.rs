@@ -22,7 +22,6 @@ type MarkedStep = (Range<u16>, Vec<MarkedRows>);
 impl ViewRows {
     /// Finds the wanted rows of a range of buckets, in steps. Each step has the rows of every run, for [`Self::read_marked`]. Returns
     /// `None` unless the latest rows of all keys of a large view are wanted.
-    #[doc(hidden)]
     pub fn mark_current<'a>(
         &'a self,
         current: &'a CurrentRows,
@@ -39,7 +38,6 @@ impl ViewRows {
     ///
     /// # Errors
     /// A column does not exist.
-    #[doc(hidden)]
     pub fn marked_segments(&self, columns: &[usize]) -> Result<Option<StoredSegments>> {
         self.marked_at().map(|_| self.stored_segments(columns, |_| true)).transpose()
     }
@@ -48,7 +46,6 @@ impl ViewRows {
     ///
     /// # Errors
     /// Those of [`Self::read`].
-    #[doc(hidden)]
     pub fn read_marked(
         &self,
         place: usize,

@@ -61,18 +61,16 @@ impl DatedColumns {
 }
 
 impl ViewRows {
-    /// Leaves out the rows up to a commit time. They still tell [`Self::has_late_change_among`] which later ones are corrections. Internal.
-    #[doc(hidden)]
+    /// Leaves out the rows up to a commit time. They still tell [`Self::has_late_change_among`] which later ones are corrections.
     #[must_use]
     pub fn committed_after(self, after: TimestampUs) -> Self {
         Self { after, ..self }
     }
 
-    /// For the rows of one commit, says whether one of those with some ordinals is a late change. Blocks. Internal.
+    /// For the rows of one commit, says whether one of those with some ordinals is a late change. Blocks.
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub fn has_late_change_among(&self, is_chosen: &dyn Fn(u64) -> bool) -> Result<bool> {
         for step in self.steps(0..limits::BUCKETS, None) {
             let late = self.late_changes_in(&step)?;
@@ -86,19 +84,17 @@ impl ViewRows {
         Ok(false)
     }
 
-    /// Returns commit times as they are stored, and not as times of day. Internal.
-    #[doc(hidden)]
+    /// Returns commit times as they are stored, and not as times of day.
     #[must_use]
     pub fn with_stored_commit_times(mut self) -> Self {
         self.visibility.corrections = lineate_types::ClockCorrections::default();
         self
     }
 
-    /// Like [`Self::read`], but late changes have the created time from which they count. Internal.
+    /// Like [`Self::read`], but late changes have the created time from which they count.
     ///
     /// # Errors
     /// Those of [`Self::read`].
-    #[doc(hidden)]
     pub fn read_dated(
         &self,
         buckets: Range<u16>,
@@ -124,14 +120,12 @@ impl ViewRows {
         Ok(())
     }
 
-    /// Whether a Delta or SQL table of a view can have other created times than the stored ones. Internal.
-    #[doc(hidden)]
+    /// Whether a Delta or SQL table of a view can have other created times than the stored ones.
     pub fn are_dated_in_tables(view: &ViewDefinition) -> bool {
         has_late_changes(view, view.revision) && holds_rows_of(view).is_none()
     }
 
-    /// Whether a row may have been pushed, or come from a source, under a delay. Reads no run. Internal.
-    #[doc(hidden)]
+    /// Whether a row may have been pushed, or come from a source, under a delay. Reads no run.
     pub fn may_have_late_changes(&self) -> bool {
         let Some(rule) = self.visibility.late_change_rule() else { return false };
         !self.in_memory.is_empty()
@@ -141,11 +135,10 @@ impl ViewRows {
             })
     }
 
-    /// Like [`Self::read_dated`], for a Delta or SQL table. `whole` has the rows of all commits, which tell the corrections. Internal.
+    /// Like [`Self::read_dated`], for a Delta or SQL table. `whole` has the rows of all commits, which tell the corrections.
     ///
     /// # Errors
     /// Those of [`Self::read`].
-    #[doc(hidden)]
     pub fn read_for_table(
         &self,
         whole: &Self,
@@ -174,11 +167,10 @@ impl ViewRows {
     }
 
     /// Takes a step of [`Self::mark_current`]. Reads the runs that may have late changes as [`Self::read_for_table`] does, and removes their
-    /// marks. The rows that stay marked have the right times as they are stored. Internal.
+    /// marks. The rows that stay marked have the right times as they are stored.
     ///
     /// # Errors
     /// Those of [`Self::read`].
-    #[doc(hidden)]
     pub fn read_marked_late_changes(
         &self,
         buckets: &Range<u16>,
@@ -205,11 +197,10 @@ impl ViewRows {
     }
 
     /// Returns a checksum that changes if a write changes the time that [`Self::read_for_table`] gives an earlier row. It is `None` if all
-    /// rows keep their stored times. Blocks. Internal.
+    /// rows keep their stored times. Blocks.
     ///
     /// # Errors
     /// A segment is damaged.
-    #[doc(hidden)]
     pub fn checksum_of_table_times(&self) -> Result<Option<i64>> {
         let mut is_dated = false;
         let mut checksum: i64 = 0;
@@ -236,7 +227,7 @@ impl ViewRows {
     }
 }
 
-/// Takes stored rows with their ranks, and created times for their copies. Raises those of the late changes. Internal.
+/// Takes stored rows with their ranks, and created times for their copies. Raises those of the late changes.
 pub fn date_late_changes(
     late: &LateChanges,
     rows: &RecordBatch,

@@ -24,11 +24,10 @@ use crate::{Error, Result};
 
 impl ViewRows {
     /// Like [`Self::read`], for key columns and all versions of all keys. Passes on each key once, if it has a wanted row that is no
-    /// tombstone. Blocks. Internal.
+    /// tombstone. Blocks.
     ///
     /// # Errors
     /// A column is no key, a segment is damaged, or `take` fails.
-    #[doc(hidden)]
     pub fn read_keys(
         &self,
         buckets: Range<u16>,
@@ -112,7 +111,7 @@ impl ViewRows {
     }
 }
 
-/// Decodes keys of a view into its canonical key columns. Internal.
+/// Decodes keys of a view into its canonical key columns.
 ///
 /// # Errors
 /// The bytes are no key of this view.

@@ -6,11 +6,10 @@ use lineate_types::PeerId;
 use crate::{Error, Result, replica::Replica};
 
 impl Replica {
-    /// Lets another node that leads commit some encoded reads. Internal.
+    /// Lets another node that leads commit some encoded reads.
     ///
     /// # Errors
     /// No other node leads, it cannot be reached, or it cannot commit them.
-    #[doc(hidden)]
     pub async fn send_reads(&self, rows: Bytes) -> Result<()> {
         let log = self.commands.status();
         match (&self.peers, log.leader.filter(|leader| *leader != log.peer)) {

@@ -5,11 +5,10 @@ use lineate_types::{ErrorKind, Name, PeerId};
 use crate::{Error, Result, api::SourceStatus, replica::Replica};
 
 impl Replica {
-    /// The sources of a project, or of all, as another node that leads knows them. Internal.
+    /// The sources of a project, or of all, as another node that leads knows them.
     ///
     /// # Errors
     /// No other node leads, or it cannot be reached.
-    #[doc(hidden)]
     pub async fn sources_of_leader(&self, project: Option<Name>) -> Result<Vec<SourceStatus>> {
         let log = self.commands.status();
         match (&self.peers, log.leader.filter(|leader| *leader != log.peer)) {

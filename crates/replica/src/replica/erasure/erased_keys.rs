@@ -54,8 +54,7 @@ pub struct ErasedEntities {
 }
 
 impl ForeignKey {
-    /// Like [`Replica::foreign_keys`], in a catalog that need not be applied. Internal.
-    #[doc(hidden)]
+    /// Like [`Replica::foreign_keys`], in a catalog that need not be applied.
     pub fn all_in(catalog: &Catalog, view: &ViewDefinition) -> Arc<[Self]> {
         ForeignKeyCache::default().get(catalog, view)
     }
@@ -68,8 +67,7 @@ impl Replica {
     }
 
     /// Whether an erasure by a foreign key also takes the versions of a view's events that the erased ones have replaced. Locks the
-    /// definitions. Internal.
-    #[doc(hidden)]
+    /// definitions.
     pub fn erases_replaced_versions(&self, view: &ViewDefinition) -> bool {
         let Some(EventIdentity::Columns(ids)) = &view.identity else { return false };
         let fixed: Vec<&str> = view.keys.iter().map(|key| &key.name).chain(ids).map(Name::as_str).collect();
@@ -111,11 +109,10 @@ impl Replica {
         Ok(ErasedKeys { erasures, secret, ignores_times: false })
     }
 
-    /// Returns a function from a project and an entity to the tags of its keys, on any node. May read from disk. Internal.
+    /// Returns a function from a project and an entity to the tags of its keys, on any node. May read from disk.
     ///
     /// # Errors
     /// The secret of the store cannot be read at the moment.
-    #[doc(hidden)]
     pub fn key_tagger(&self) -> Result<impl Fn(&Name, &Name) -> KeyTags + use<>> {
         let secret = self.known_secret()?;
         Ok(move |project: &Name, entity: &Name| KeyTags::of_entity(&secret, project, entity))
@@ -131,8 +128,7 @@ impl Replica {
 }
 
 impl ErasedKeys {
-    /// With `ignores_times`, no new row of an erased key may be written, because it can be older than its event time. Internal.
-    #[doc(hidden)]
+    /// With `ignores_times`, no new row of an erased key may be written, because it can be older than its event time.
     #[must_use]
     pub fn at_any_time(&self, ignores_times: bool) -> Self {
         Self { ignores_times, ..self.clone() }
@@ -144,8 +140,7 @@ impl ErasedKeys {
     }
 
     /// Whether a running erasure may still take replaced versions from a view. They do not have the erased key, so a task that copies the
-    /// view now cannot leave them out. Internal.
-    #[doc(hidden)]
+    /// view now cannot leave them out.
     pub fn may_take_replaced_versions(&self, replica: &Replica, view: &ViewDefinition) -> bool {
         // An erasure before a placeholder only waits for lost segments.
         let placeholder = self.erasures.last_placeholder();
@@ -175,8 +170,7 @@ impl ErasedKeys {
         }
     }
 
-    /// Like [`Self::of_view`], if the view has these foreign keys. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::of_view`], if the view has these foreign keys.
     pub fn of_view_with(&self, view: &ViewDefinition, foreign_keys: &[ForeignKey]) -> ErasedEntities {
         let own = self.of_entity(&view.project, &view.entity);
         let Some(secret) = &self.secret else { return own };
@@ -198,8 +192,7 @@ impl ErasedEntities {
         erasure.key(&tags.of(key))
     }
 
-    /// The erasures that had a key. Internal.
-    #[doc(hidden)]
+    /// The erasures that had a key.
     pub fn erasures_of(&self, key: &[u8]) -> Vec<u64> {
         let tag = self.tags.as_ref().map(|tags| tags.of(key));
         let Some(tag) = tag.filter(|tag| self.erasures.key(tag).is_some()) else { return Vec::new() };
@@ -212,17 +205,15 @@ impl ErasedEntities {
         self.erasures.key(&self.tags.as_ref()?.of(key)).copied()
     }
 
-    /// The tag of a key, if anything was ever erased. Internal.
-    #[doc(hidden)]
+    /// The tag of a key, if anything was ever erased.
     pub fn tag_of(&self, key: &[u8]) -> Option<Hash> {
         self.tags.as_ref().map(|tags| tags.of(key))
     }
 
-    /// The position, the tag and the erasure for each erased key and foreign key of canonical rows, whatever their times. Internal.
+    /// The position, the tag and the erasure for each erased key and foreign key of canonical rows, whatever their times.
     ///
     /// # Errors
     /// A key is too long.
-    #[doc(hidden)]
     pub fn mentions(
         &self,
         rows: &RecordBatch,
@@ -256,8 +247,7 @@ impl ErasedEntities {
         }
     }
 
-    /// Like [`notice_of_erased`], and warns if the rows can be corrections of events that had other second keys. Internal.
-    #[doc(hidden)]
+    /// Like [`notice_of_erased`], and warns if the rows can be corrections of events that had other second keys.
     pub fn notice(&self, view: &ViewDefinition, file: &str, rows: u64) -> Option<Notice> {
         let mut notice = notice_of_erased(file, rows)?;
         if !self.foreign_keys.is_empty() && matches!(view.identity, Some(EventIdentity::Columns(_))) {
@@ -272,7 +262,6 @@ impl ErasedEntities {
     ///
     /// # Errors
     /// A key is too long.
-    #[doc(hidden)]
     pub fn staying(
         &self,
         rows: &RecordBatch,

@@ -106,11 +106,10 @@ impl LogSpace {
         self.release_for_target(replica, None, end).await
     }
 
-    /// Like [`Self::release_backed_up`], but keeps what other targets need. The target had the log up to `previous_end`. Internal.
+    /// Like [`Self::release_backed_up`], but keeps what other targets need. The target had the log up to `previous_end`.
     ///
     /// # Errors
     /// A file cannot be written or removed.
-    #[doc(hidden)]
     pub async fn release_for_target(
         &self,
         replica: &Replica,

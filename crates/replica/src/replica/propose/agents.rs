@@ -161,8 +161,7 @@ impl Replica {
         Ok(self.meta().agents().get(&tag).copied())
     }
 
-    /// Like [`Self::agent`], but never waits. Also returns `None` if it would have to. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::agent`], but never waits. Also returns `None` if it would have to.
     pub fn agent_at_hand(&self, principal: &Principal) -> Option<Hash> {
         let secret = (*self.commands.agents.secret.borrow())?;
         let tag = agent_tag(&secret, &principal.0);
@@ -178,11 +177,10 @@ impl Replica {
         known.map_or_else(|| self.secret(), Ok)
     }
 
-    /// Returns a key for one purpose that only the nodes of this store know. May read from disk. Internal.
+    /// Returns a key for one purpose that only the nodes of this store know. May read from disk.
     ///
     /// # Errors
     /// The secret of the store cannot be read at the moment.
-    #[doc(hidden)]
     pub fn derived_key(&self, purpose: &'static str) -> Result<Hash> {
         Ok(Hash::in_domain(purpose, &self.known_secret()?))
     }

@@ -281,11 +281,10 @@ impl Commands {
         Ok(answered(self.submit(None, command, Some(Box::new(write)))?))
     }
 
-    /// Like [`Self::submit_write`], but only if this node leads in a term. Internal.
+    /// Like [`Self::submit_write`], but only if this node leads in a term.
     ///
     /// # Errors
     /// Returns an error if too many commands are in flight. Then nothing is queued.
-    #[doc(hidden)]
     pub fn submit_write_in(
         &self,
         term: u64,
@@ -295,11 +294,10 @@ impl Commands {
         Ok(answered(self.submit(Some(term), command, Some(Box::new(write)))?))
     }
 
-    /// Like [`Self::submit_write`], for the write of a source. Internal.
+    /// Like [`Self::submit_write`], for the write of a source.
     ///
     /// # Errors
     /// Returns an error if too many commands are in flight. Then nothing is queued.
-    #[doc(hidden)]
     pub fn submit_step(
         &self,
         command: Bytes,
@@ -368,7 +366,6 @@ impl Commands {
     ///
     /// # Errors
     /// Returns the errors of [`Self::read`].
-    #[doc(hidden)]
     pub async fn read_now(&self) -> Result<TimestampUs> {
         if self.consensus.is_disk_full() {
             return self.read().await;
@@ -420,8 +417,7 @@ impl Commands {
         self.consensus.applied_index()
     }
 
-    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far. Internal.
-    #[doc(hidden)]
+    /// Whether [`Self::applied_index`] includes every command whose effects the caller can have seen so far.
     pub fn is_between_commands(&self) -> bool {
         self.consensus.is_between_commands()
     }
@@ -491,8 +487,7 @@ impl Commands {
         self.consensus.counts()
     }
 
-    /// How often other nodes were asked to confirm reads. Internal.
-    #[doc(hidden)]
+    /// How often other nodes were asked to confirm reads.
     pub fn read_confirmations(&self) -> u64 {
         self.consensus.read_confirmations()
     }

@@ -246,8 +246,7 @@ impl OpenRun {
         self.tombstones
     }
 
-    /// Returns the greatest event time; `None` if there are no rows. Internal.
-    #[doc(hidden)]
+    /// Returns the greatest event time; `None` if there are no rows.
     pub fn latest_event_time(&self) -> Option<TimestampUs> {
         self.latest_event_time
     }

@@ -90,11 +90,10 @@ impl UnsortedRun {
         builder.finish(Arc::new(self.batches.clone()))
     }
 
-    /// Sorts the rows of one key whose event times are wanted. Internal.
+    /// Sorts the rows of one key whose event times are wanted.
     ///
     /// # Errors
     /// The key has more than `u32::MAX` bytes.
-    #[doc(hidden)]
     pub fn sort_key(&self, key: KeyRef<'_>, is_wanted: impl Fn(TimestampUs) -> bool) -> Result<SortedRun> {
         let is_of_key =
             |row: &UnsortedRow| is_wanted(row.event_time) && self.keys.bytes_of(row.key) == key.bytes;

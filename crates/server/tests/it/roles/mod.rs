@@ -12,6 +12,10 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use aws_lc_rs::{
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use lineate_client::{Client, ConnectOptions, GrantToken, Token, UploadSource, Uploaded};
 use lineate_harness::{Deadline, ReservedPorts, eventually_async};
@@ -19,10 +23,6 @@ use lineate_proto::v1::{CreateDatasetRequest, DefinitionFile, RegisterModelReque
 use lineate_server::{Bounds, ClusterOptions, Release, RemoteJoins, ServeOptions, Server, SigningOptions};
 use lineate_signin::{ProviderOptions, Providers};
 use lineate_types::{AccessRole, GrantedRole, Name};
-use aws_lc_rs::{
-    rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
-};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{

@@ -17,7 +17,6 @@ use lineate_types::{Name, TimestampUs};
 
 use super::{checked_node, note, withdrawn::WithdrawalMarks};
 use crate::{App, Result};
-#[doc(hidden)]
 pub use outline::outline;
 use walk::Walked;
 

@@ -16,11 +16,10 @@ use crate::{App, Result, lineage::note};
 const WALKED_LOADS: usize = 1_000;
 
 /// The files, views and services next to a view, without runs and topics. `None` if it has so few loads around it that a walk is fast.
-/// Blocks. Internal.
+/// Blocks.
 ///
 /// # Errors
 /// The caller lacks the role in the project of the view.
-#[doc(hidden)]
 pub fn outline(app: &App, view: &ViewDefinition) -> Result<Option<Flow>> {
     app.check_project(&view.project)?;
     let nodes = outline_nodes(&app.node().meta().read(), view);

@@ -114,7 +114,7 @@ impl SourceWriter<'_> {
         counting.await?
     }
 
-    /// Checks that a comparison would not give today's rows to the earlier labels of a version that has started empty. Internal.
+    /// Checks that a comparison would not give today's rows to the earlier labels of a version that has started empty.
     ///
     /// # Errors
     /// The version must be filled first.

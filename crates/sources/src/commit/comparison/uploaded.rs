@@ -27,8 +27,7 @@ use super::{
 };
 use crate::commit::spool::Spool;
 
-/// How uploaded files are compared with a view. Internal.
-#[doc(hidden)]
+/// How uploaded files are compared with a view.
 #[derive(Debug, Clone)]
 pub struct UploadComparison {
     /// What the lineage calls the differences.
@@ -71,11 +70,10 @@ struct UploadDifferences {
 }
 
 /// Loads the rows in which files differ from a view, and then rewrites the commits with rows that a deletion cannot remove. Returns
-/// the number of differences in the version that was asked for. Internal.
+/// the number of differences in the version that was asked for.
 ///
 /// # Errors
 /// A file does not fit, the view has ids or derives its times, or the disk is full. A repeated request does what is left.
-#[doc(hidden)]
 pub async fn load_differences(
     node: &Node,
     principal: &Principal,

@@ -55,8 +55,7 @@ pub struct ReplayedRows {
     pub guessed: u64,
     /// Kept rows that may be added ones with another form of their keys, id or time.
     pub doubled: u64,
-    /// Added rows that may have gone with an erased version which the source no longer has. Internal.
-    #[doc(hidden)]
+    /// Added rows that may have gone with an erased version which the source no longer has.
     pub revived: u64,
     /// Kept rows of a table or mirror that may differ from what the definition would have stored.
     pub outdated: u64,

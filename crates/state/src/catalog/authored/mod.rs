@@ -213,7 +213,6 @@ pub struct Accept {
 
 /// How the store computes the features of a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Computation {
     /// Over windows of events. Of the other fields of the view, only the name, the entity and the annotations count.
     Aggregates(Aggregates),

@@ -24,7 +24,6 @@ const NAME_BYTES: usize = 1_024;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Source {
     /// One of `connections` in the settings of the server.
     #[cfg_attr(test, schemars(with = "super::schema::Name"))]

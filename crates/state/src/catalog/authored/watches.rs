@@ -15,7 +15,6 @@ const RESULTS_KEPT: &str = "400d";
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Check {
     /// The name.
     #[cfg_attr(test, schemars(with = "super::schema::Name"))]
@@ -30,7 +29,6 @@ pub struct Check {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Monitor {
     /// The model and its alias: `churn@production`.
     pub model: String,
@@ -63,7 +61,6 @@ pub struct Monitor {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Gate {
     /// The test set with its version: `holdout@v1`.
     pub test: String,
@@ -85,20 +82,17 @@ pub struct Gate {
     /// Default: no approval is needed.
     pub approvers: Option<Vec<String>>,
     /// The agents of those approvers that have one, by name.
-    #[doc(hidden)]
     #[serde(skip)]
     pub agents: BTreeMap<String, Hash>,
 }
 
 impl Gate {
-    /// The distinct names of its approvers. Internal.
-    #[doc(hidden)]
+    /// The distinct names of its approvers.
     pub fn approver_names(&self) -> BTreeSet<&str> {
         self.approvers.iter().flatten().map(String::as_str).collect()
     }
 
-    /// The agent of an approver. If it has none yet, a stand-in, which must be replaced before a plan is applied. Internal.
-    #[doc(hidden)]
+    /// The agent of an approver. If it has none yet, a stand-in, which must be replaced before a plan is applied.
     pub fn agent_of(&self, name: &str) -> Hash {
         self.agents.get(name).copied().unwrap_or_else(|| Hash::of(name.as_bytes()))
     }

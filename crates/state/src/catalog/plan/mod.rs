@@ -78,8 +78,7 @@ pub struct Resolved {
 }
 
 impl Resolved {
-    /// The level of the store that these definitions need, given the catalog with the views that their services read. Internal.
-    #[doc(hidden)]
+    /// The level of the store that these definitions need, given the catalog with the views that their services read.
     pub fn level_in(&self, catalog: &Catalog) -> Level {
         let pools_decimals = |feature: &ServiceFeature| -> Option<bool> {
             let pooling = feature.pooling?;
@@ -268,8 +267,7 @@ impl Catalog {
         self.plan_revising(file, &OnlyCheck { check, knows_revisions: false }, Revising::AT_ANY_LEVEL)
     }
 
-    /// Like [`Self::plan_with`], for a store whose level is known. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::plan_with`], for a store whose level is known.
     pub fn plan_revising(
         &self,
         file: &authored::Definitions,

@@ -40,8 +40,7 @@ impl Catalog {
         })
     }
 
-    /// Like [`Self::plan_queries`], for a store whose level is known. `plan_query` gets the name and the revision of each view. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::plan_queries`], for a store whose level is known. `plan_query` gets the name and the revision of each view.
     pub fn plan_queries_revising(
         &self,
         file: &Definitions,

@@ -13,8 +13,7 @@ const WATCHES: usize = 1_000;
 const FEATURES: usize = 262_144;
 
 impl Definitions {
-    /// Checks the limits that need no planning. Internal.
-    #[doc(hidden)]
+    /// Checks the limits that need no planning.
     pub fn check_counts(&self) -> Result<(), Error> {
         check_limit("checks and monitors", self.checks.len() + self.monitors.len(), WATCHES)?;
         let definitions = self.entities.len() + self.views.len() + self.services.len();

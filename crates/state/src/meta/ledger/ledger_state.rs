@@ -286,22 +286,19 @@ impl LedgerState {
         }
     }
 
-    /// Those of [`Self::erased`] that were only replaced. A restored store must keep them, since it has the rows that they cover. Internal.
-    #[doc(hidden)]
+    /// Those of [`Self::erased`] that were only replaced. A restored store must keep them, since it has the rows that they cover.
     pub fn replaced_pages(&self) -> &BTreeSet<Commitment> {
         &self.replaced_pages
     }
 
-    /// The entries of erasures among which are all that took rows on an order. Internal.
-    #[doc(hidden)]
+    /// The entries of erasures among which are all that took rows on an order.
     pub fn erasures_around(&self, order: Commitment) -> impl Iterator<Item = Entry> {
         let positions =
             self.erasure_positions.get(&order).into_iter().flat_map(|(first, last)| *first..=*last);
         positions.filter_map(move |seq| self.entry_at(seq)).filter(|entry| entry.kind == Kind::Erasure)
     }
 
-    /// The records of erased rows about a view version, oldest first, with the number of rows. Internal.
-    #[doc(hidden)]
+    /// The records of erased rows about a view version, oldest first, with the number of rows.
     pub fn erasures_of_view(&self, view: &Hash) -> &[(Hash, u64)] {
         self.view_erasures.get(view).map(Vec::as_slice).unwrap_or_default()
     }

@@ -42,11 +42,10 @@ impl Meta {
         Ok(Reply::Recorded { record: self.ledger.append(&record, at.commit_time, batch)? })
     }
 
-    /// The assertions that name replacements of a load, in any version of its view. Internal.
+    /// The assertions that name replacements of a load, in any version of its view.
     ///
     /// # Errors
     /// There is no such load, or a record is damaged.
-    #[doc(hidden)]
     pub fn replacement_records(&self, id: LoadId) -> Result<Vec<Hash>> {
         let mut records = Vec::new();
         for (_, load) in self.loads_with(id)? {

@@ -23,8 +23,7 @@ use crate::{
 
 impl Meta {
     /// The agents that made a record. For a model version, also those that wrote to its run before it was registered: the start of a run
-    /// can be one of its events. Internal.
-    #[doc(hidden)]
+    /// can be one of its events.
     pub fn authors(&self, record: &Hash) -> BTreeSet<Hash> {
         let is_model = self.ledger.entry(record).is_some_and(|entry| entry.kind == Kind::Model);
         let mut inputs = self.ledger.graph().edges(*record, Direction::Up, At::Newest);
@@ -34,11 +33,9 @@ impl Meta {
     }
 
     /// Says whether a version has the approval that it needs to get an alias. Without a `promoter`, it is assumed not to be the approver.
-    /// Internal.
     ///
     /// # Errors
     /// A record is damaged.
-    #[doc(hidden)]
     pub fn check_approval(
         &self,
         model: &ModelState,
@@ -77,11 +74,10 @@ impl Meta {
         }))
     }
 
-    /// Why an approval does not count for a gate with these approvers, whichever caller promotes. `None` if it does. Internal.
+    /// Why an approval does not count for a gate with these approvers, whichever caller promotes. `None` if it does.
     ///
     /// # Errors
     /// A record is damaged.
-    #[doc(hidden)]
     pub fn objection_to(
         &self,
         entry: &Entry,
@@ -98,11 +94,10 @@ impl Meta {
         self.dependence(approval.principal.0, &approval.about)
     }
 
-    /// Whether an evaluation counts when a gate with these approvers judges the version with the record `candidate`. Internal.
+    /// Whether an evaluation counts when a gate with these approvers judges the version with the record `candidate`.
     ///
     /// # Errors
     /// A record is damaged.
-    #[doc(hidden)]
     pub fn is_independent_evaluation(
         &self,
         evaluation: &EvaluationState,

@@ -16,7 +16,7 @@ use crate::{
     meta::{DatasetState, Meta},
 };
 
-/// What a training set could read through one view or target. Internal.
+/// What a training set could read through one view or target.
 #[derive(Debug, Clone, Copy)]
 pub struct DatasetReach {
     /// The record of the training set.
@@ -38,16 +38,14 @@ impl DatasetReach {
 }
 
 impl CreateDataset {
-    /// The views of other projects that its service selects, even if they are no longer shared. Internal.
-    #[doc(hidden)]
+    /// The views of other projects that its service selects, even if they are no longer shared.
     pub fn foreign_views<'c>(&self, catalog: &'c Catalog) -> Vec<&'c ViewDefinition> {
         let mut versions = catalog.versions_of_service(&self.project, &self.service).iter();
         let service = versions.find(|service| service.version == self.service_version);
         service.map(|service| catalog.foreign_views(service)).unwrap_or_default()
     }
 
-    /// Its own project, and those of its [foreign views](Self::foreign_views). Internal.
-    #[doc(hidden)]
+    /// Its own project, and those of its [foreign views](Self::foreign_views).
     pub fn projects(&self, catalog: &Catalog) -> BTreeSet<Name> {
         let owners = self.foreign_views(catalog).into_iter().map(|view| &view.project);
         owners.chain([&self.project]).cloned().collect()
@@ -55,8 +53,7 @@ impl CreateDataset {
 }
 
 impl Meta {
-    /// One reach for each view and target. `None` if they are unknown, so that the training set depends on all its inputs. Internal.
-    #[doc(hidden)]
+    /// One reach for each view and target. `None` if they are unknown, so that the training set depends on all its inputs.
     pub fn reaches_of(&self, dataset: &DatasetState) -> Option<Vec<DatasetReach>> {
         let draft = &dataset.draft;
         let labels = draft.label_times?;
@@ -82,14 +79,12 @@ impl Meta {
         views.into_iter().map(reach_of).collect()
     }
 
-    /// Includes the event times of a load or seal, and of the rows that it has replaced. Internal.
-    #[doc(hidden)]
+    /// Includes the event times of a load or seal, and of the rows that it has replaced.
     pub fn event_times_of(&self, history: HistoryId, record: &Hash) -> TimeRange {
         self.indexed_rows(history, record).map_or(ALL_TIMES, |rows| rows.event_times)
     }
 
-    /// The snapshots of the readers that list a load or seal; all if that is unknown. Internal.
-    #[doc(hidden)]
+    /// The snapshots of the readers that list a load or seal; all if that is unknown.
     pub fn listing_snapshots(
         &self,
         history: HistoryId,

@@ -22,7 +22,6 @@ use crate::{
 
 /// An evaluation that a server has computed. It stays if its model or test set is removed, since the labels were used all the same.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub struct EvaluationState {
     /// Its record.
     #[n(0)]

@@ -26,20 +26,17 @@ pub(in crate::meta) struct LineageTimes {
 }
 
 impl Meta {
-    /// The commit time from which a retention has certainly left no row of a load or seal. Internal.
-    #[doc(hidden)]
+    /// The commit time from which a retention has certainly left no row of a load or seal.
     pub fn expired_at(&self, history: HistoryId, record: &Hash) -> Option<TimestampUs> {
         self.lineage_times.histories.get(&history)?.expired_at(self.indexed_rows(history, record)?)
     }
 
-    /// The event times of an input that a refresh depends on. `None` if they were not recorded, and it depends on all. Internal.
-    #[doc(hidden)]
+    /// The event times of an input that a refresh depends on. `None` if they were not recorded, and it depends on all.
     pub fn scanned_times(&self, refresh: LoadId, input: HistoryId) -> Option<TimeRange> {
         self.lineage_times.scanned.get(&(refresh, input)).copied()
     }
 
-    /// Whether a commit into an input is a load that has nothing within the event times that a refresh has read. Internal.
-    #[doc(hidden)]
+    /// Whether a commit into an input is a load that has nothing within the event times that a refresh has read.
     pub fn is_outside_scan(&self, refresh: LoadId, input: HistoryId, commit_time: TimestampUs) -> bool {
         let Some(scanned) = self.scanned_times(refresh, input) else { return false };
         let Some((_, load)) = self.load_committed_at(input, commit_time) else { return false };
@@ -47,8 +44,6 @@ impl Meta {
     }
 
     /// For each load or seal with withdrawn rows: the snapshots that had these rows, and the event times of it and its replacement.
-    /// Internal.
-    #[doc(hidden)]
     pub fn withdrawn_inputs(&self, history: HistoryId) -> Vec<(Range<TimestampUs>, TimeRange)> {
         let Some(index) = self.lineage_times.histories.get(&history) else { return Vec::new() };
         let mut of_pushes = Vec::new();

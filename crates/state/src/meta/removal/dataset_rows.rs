@@ -21,8 +21,7 @@ use crate::{
 };
 
 impl DatasetState {
-    /// The step of an erasure that replaces its files, and brings no hashes. Internal.
-    #[doc(hidden)]
+    /// The step of an erasure that replaces its files, and brings no hashes.
     pub fn erasure_step(&self, erasure: u64, spine: SpineDraft, files: Vec<FileDraft>) -> DatasetErasure {
         DatasetErasure {
             erasure,
@@ -38,11 +37,10 @@ impl DatasetState {
 }
 
 impl Meta {
-    /// Checks that some records are training sets whose rows can be removed. Internal.
+    /// Checks that some records are training sets whose rows can be removed.
     ///
     /// # Errors
     /// The store does not have the rows of one, or a gate or a monitor reads them.
-    #[doc(hidden)]
     pub fn check_rows_removable(&self, records: &BTreeSet<Hash>) -> Result<()> {
         let watched = self.watched_datasets()?;
         for record in records {
@@ -65,11 +63,10 @@ impl Meta {
         Ok(())
     }
 
-    /// Returns the training sets from before a time of day whose rows a retention may remove. Internal.
+    /// Returns the training sets from before a time of day whose rows a retention may remove.
     ///
     /// # Errors
     /// A record is lost or damaged.
-    #[doc(hidden)]
     pub fn expired_datasets(&self, before: TimestampUs) -> Result<Vec<&DatasetState>> {
         let mut needed: BTreeSet<Hash> = self.watched_datasets()?.into_keys().collect();
         for model in self.models().filter(|model| !model.aliases.is_empty()) {

@@ -20,7 +20,7 @@ use crate::{
     rows::RowErasure,
 };
 
-/// The hash of the rows that a load or sealed run has now. Internal.
+/// The hash of the rows that a load or sealed run has now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RowsHash {
     /// The commitment to it: that of the record, or of the last assertion about its remaining rows.
@@ -32,11 +32,10 @@ pub enum RowsHash {
 }
 
 impl Meta {
-    /// Returns the hash of the rows that a load or sealed run has now. Internal.
+    /// Returns the hash of the rows that a load or sealed run has now.
     ///
     /// # Errors
     /// A record is lost or damaged.
-    #[doc(hidden)]
     pub fn hash_of_rows(&self, id: &Hash) -> Result<RowsHash> {
         let sealed = match self.last_about_rows(id)? {
             Some((_, last)) if last.is_hash_of_rows() => last.value,
@@ -47,23 +46,20 @@ impl Meta {
         Ok(sealed.map_or(RowsHash::Erased, RowsHash::Sealed))
     }
 
-    /// Returns how many rows of a load or sealed run were not erased. Internal.
-    #[doc(hidden)]
+    /// Returns how many rows of a load or sealed run were not erased.
     pub fn remaining_rows(&self, id: &Hash) -> u64 {
         let recorded = self.ledger.graph().node(*id).and_then(|node| node.rows);
         recorded.unwrap_or_default().saturating_sub(self.erased_rows(id))
     }
 
-    /// Whether an operator has recorded a hash of a load or sealed run without comparing its rows. Internal.
-    #[doc(hidden)]
+    /// Whether an operator has recorded a hash of a load or sealed run without comparing its rows.
     pub fn was_rehashed(&self, id: &Hash) -> bool {
         let graph = self.ledger.graph();
         let mut nodes = graph.assertions_about(id).filter_map(|entry| graph.node(entry.record));
         nodes.any(|node| node.detail.as_deref() == Some(Assertion::UNVERIFIED_ROWS))
     }
 
-    /// Returns the records of the wanted loads and sealed runs, by history. Internal.
-    #[doc(hidden)]
+    /// Returns the records of the wanted loads and sealed runs, by history.
     pub fn records_by_history(
         &self,
         is_wanted: impl Fn(HistoryId, &Hash) -> bool,
@@ -77,8 +73,7 @@ impl Meta {
         found
     }
 
-    /// Returns the loads and sealed runs that a training set has read, without those that they were made from. Internal.
-    #[doc(hidden)]
+    /// Returns the loads and sealed runs that a training set has read, without those that they were made from.
     pub fn rows_read_by(&self, dataset: Hash) -> BTreeSet<Hash> {
         let (mut unvisited, mut found) = (vec![dataset], BTreeSet::new());
         while let Some(id) = unvisited.pop() {

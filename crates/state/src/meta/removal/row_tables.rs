@@ -22,7 +22,7 @@ use crate::{
     scan::scan_kind,
 };
 
-/// A load or sealed run of a history. Internal.
+/// A load or sealed run of a history.
 #[derive(Debug, Clone)]
 pub struct RowArrival {
     /// Its record.
@@ -34,21 +34,18 @@ pub struct RowArrival {
 }
 
 impl Meta {
-    /// The row table of a history. Internal.
-    #[doc(hidden)]
+    /// The row table of a history.
     pub fn row_table(&self, history: HistoryId) -> Option<&RowTable> {
         self.row_tables.get(&history)
     }
 
-    /// The place by which a row table knows a record. Internal.
-    #[doc(hidden)]
+    /// The place by which a row table knows a record.
     pub fn place_in_row_table(&self, record: &Hash) -> Option<u64> {
         let first_records = self.ledger.entries().take_while(|entry| entry.kind == Kind::Genesis).count();
         self.ledger.entry(record)?.seq.checked_sub(first_records as u64)
     }
 
-    /// The loads and sealed runs of a history, in the order of the ledger. Internal.
-    #[doc(hidden)]
+    /// The loads and sealed runs of a history, in the order of the ledger.
     pub fn row_arrivals(&self, history: HistoryId) -> Vec<RowArrival> {
         let loads =
             self.loads_of(history).map(|(_, load)| (load.record, load.commit_time..=load.commit_time));
@@ -70,37 +67,32 @@ impl Meta {
         self.seals.range(key(0)..=key(u64::MAX)).map(|(_, seal)| seal)
     }
 
-    /// Whether a load, a sealed run or a training set has lost rows in an erasure. Internal.
-    #[doc(hidden)]
+    /// Whether a load, a sealed run or a training set has lost rows in an erasure.
     pub fn has_erased_rows(&self, record: &Hash) -> bool {
         self.erased_rows(record) > 0
             || self.table_and_place(record).is_some_and(|(table, place)| table.erased.contains(place))
     }
 
-    /// The row table that has replaced the hash of a load or sealed run. Internal.
-    #[doc(hidden)]
+    /// The row table that has replaced the hash of a load or sealed run.
     pub fn row_table_listing(&self, record: &Hash) -> Option<&RowTable> {
         let (table, place) = self.table_and_place(record)?;
         table.listed.contains(place).then_some(table)
     }
 
-    /// The record of the view version that a load or sealed run was written to. Internal.
-    #[doc(hidden)]
+    /// The record of the view version that a load or sealed run was written to.
     pub fn view_written_by(&self, record: &Hash) -> Option<Hash> {
         let mut edges = self.ledger.graph().edges(*record, Direction::Up, At::Newest);
         edges.find(|edge| edge.role == Role::SpecializationOf).map(|edge| edge.target)
     }
 
-    /// The history of the view version with a record. Internal.
-    #[doc(hidden)]
+    /// The history of the view version with a record.
     pub fn history_of_view_record(&self, record: &Hash) -> Option<HistoryId> {
         let node = self.ledger.graph().node(*record)?;
         let versions = self.catalog.versions_of_view(node.project.as_ref()?, node.name.as_ref()?);
         versions.iter().find(|view| self.view_record(view.id) == Some(*record)).map(|view| view.history)
     }
 
-    /// Whether a page is needed to check the rows that a training set has read. A removed view has no rows to check. Internal.
-    #[doc(hidden)]
+    /// Whether a page is needed to check the rows that a training set has read. A removed view has no rows to check.
     pub fn needs_row_table_page(&self, dataset: Hash, page: &Assertion) -> bool {
         let history = self.history_of_view_record(&page.about);
         let read = self.rows_read_by(dataset);
@@ -109,8 +101,7 @@ impl Meta {
             && views.iter().any(|view| self.history_of_view_record(view) == history)
     }
 
-    /// The commit times at which erasures have replaced the row table of a history, each with the number of rows. Internal.
-    #[doc(hidden)]
+    /// The commit times at which erasures have replaced the row table of a history, each with the number of rows.
     pub fn erasures_in_row_table(&self, history: HistoryId) -> Vec<(TimestampUs, u64)> {
         let views = self.catalog.every_view_in(history).filter_map(|view| self.view_record(view.id));
         let erasures = views.flat_map(|view| self.ledger.erasures_of_view(&view));

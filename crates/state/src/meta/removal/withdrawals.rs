@@ -99,8 +99,7 @@ impl Meta {
         self.withdrawals.of_histories.get(&load.history)?.at(load.commit_time)
     }
 
-    /// Like [`Self::withdrawn`], without the rows that still count in the load of a replay. Internal.
-    #[doc(hidden)]
+    /// Like [`Self::withdrawn`], without the rows that still count in the load of a replay.
     pub fn withdrawn_by_callers(&self, history: HistoryId) -> Withdrawals {
         let hidden = self.withdrawn(history);
         let spans = hidden.spans().iter().filter_map(|span| {
@@ -109,14 +108,12 @@ impl Meta {
         Withdrawals::default().with(spans)
     }
 
-    /// Whether any rows were withdrawn, and not just rewritten. Internal.
-    #[doc(hidden)]
+    /// Whether any rows were withdrawn, and not just rewritten.
     pub fn has_withdrawn_rows(&self) -> bool {
         self.withdrawals.all.len() > self.withdrawals.rewrites.len()
     }
 
-    /// The rewrites whose rows a load has: that of its own replay, and those of the replays that it has rewritten. Internal.
-    #[doc(hidden)]
+    /// The rewrites whose rows a load has: that of its own replay, and those of the replays that it has rewritten.
     pub fn rewrites_in(&self, id: LoadId) -> Vec<&Withdrawal> {
         let index = &self.withdrawals;
         let Some(load) = self.loads.get(&id).filter(|load| index.rewrites.contains(&load.commit_time)) else {

@@ -22,7 +22,7 @@ const COMPARED_ROWS: usize = 32;
 /// The rows that are looked up while the runs in memory are locked.
 const LOCKED_ROWS: usize = 1_024;
 
-/// The rows of a batch with their events. Internal.
+/// The rows of a batch with their events.
 pub struct BatchEvents {
     rows: PreparedRows,
     /// The hash of the event of each row. `None` if the row is an event of its own.
@@ -38,7 +38,7 @@ struct DoubtedRow<'b> {
     since: Option<TimestampUs>,
 }
 
-/// How to tell whether a segment has a key. Internal.
+/// How to tell whether a segment has a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum KeyTest {
     /// By its range of buckets, which never blocks.

@@ -25,7 +25,7 @@ pub(super) enum Action {
     },
 }
 
-/// The changes to the rows of one write, and their numbers. Internal.
+/// The changes to the rows of one write, and their numbers.
 #[derive(Debug, Default)]
 pub struct Edits {
     /// With the position of each row in the write. Ascending once they are complete.

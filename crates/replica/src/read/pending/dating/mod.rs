@@ -55,7 +55,7 @@ use crate::{
 /// Only a source dates a row longer before its commit than this. So an older time is a stated one, whatever it ends in.
 const LONGEST_WRITE: DurationUs = DurationUs(86_400_000_000);
 
-/// Dates the canonical rows of one view version. Internal.
+/// Dates the canonical rows of one view version.
 pub struct Dater<'a> {
     replica: &'a Replica,
     view: &'a ViewDefinition,
@@ -67,13 +67,13 @@ pub struct Dater<'a> {
     replaced: BTreeSet<TimestampUs>,
 }
 
-/// When and by which route a row is sent. Internal.
+/// When and by which route a row is sent.
 pub type Sending = (TimestampUs, Sender);
 
 /// Rows with the names of their events.
 type NamedRows = Vec<(EventName, NewRow)>;
 
-/// Whether a definition in use keeps the corrections of a view from earlier labels even if they have the time of the delay. Internal.
+/// Whether a definition in use keeps the corrections of a view from earlier labels even if they have the time of the delay.
 pub fn readers_date_changes(meta: &Meta, view: &ViewDefinition) -> bool {
     has_late_changes(view, Revision::SIXTH)
         && (meta.catalog().views_in(view.history).any(|version| version.revision >= Revision::SIXTH)

@@ -42,7 +42,7 @@ const SAMPLED_ROWS: usize = 256;
 const LEAST_MARGIN: DurationUs = DurationUs(86_400_000_000);
 
 /// Whether a view has got an id of some uncommitted segments at another event time since they were dated. The load has not deleted the event
-/// there, and can outrank a deletion at its own time. Blocks. Internal.
+/// there, and can outrank a deletion at its own time. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged.
@@ -91,7 +91,7 @@ pub fn has_moved_since(
     Ok(has_moved)
 }
 
-/// Like [`has_moved_ids`], for some uncommitted segments. Blocks. Internal.
+/// Like [`has_moved_ids`], for some uncommitted segments. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged.
@@ -122,7 +122,7 @@ pub fn load_has_moved_ids(
 }
 
 /// Whether most ids among the first rows of a write are stored at another event time, although no id seems to recur. `period` has the
-/// event times of the write. Ignores the `replaced` commits. Blocks. Internal.
+/// event times of the write. Ignores the `replaced` commits. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged.

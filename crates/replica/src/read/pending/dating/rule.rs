@@ -11,7 +11,7 @@ const REPLACED_MARK: i64 = 7;
 /// The same if the store has put it in the place of the delay.
 const DELAY_MARK: i64 = 6;
 
-/// The route by which a row comes. Internal.
+/// The route by which a row comes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
     /// A push or a load that keeps the past.
@@ -177,7 +177,7 @@ pub(super) fn decide(versions: &[Version], row: &NewRow, own: TimestampUs) -> Ve
 }
 
 /// The created time of a row of a table or an upsert, which changes a version that counts from `replaced`. `has_delay` says that `own`
-/// follows from the delay. Internal.
+/// follows from the delay.
 pub fn time_of_change(
     own: TimestampUs,
     has_delay: bool,
@@ -208,7 +208,7 @@ pub fn time_of_change(
     decide(&[version], &row, own).time().unwrap_or(own)
 }
 
-/// Whether a created time ends like those that the store sets. Internal.
+/// Whether a created time ends like those that the store sets.
 pub fn has_mark(time: TimestampUs) -> bool {
     TimeOrigin::by_mark(time) != TimeOrigin::Stated
 }

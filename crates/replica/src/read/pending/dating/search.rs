@@ -40,7 +40,7 @@ const MANY_VERSIONS: usize = 256;
 /// It differs from process to process, so that clients cannot choose rows that collide.
 pub(super) static HASHING: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
-/// What all versions of an event or a state have in common. Internal.
+/// What all versions of an event or a state have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventName {
     pub(super) key: Vec<u8>,
@@ -49,7 +49,7 @@ pub struct EventName {
     pub(super) event_time: Option<TimestampUs>,
 }
 
-/// Which event times the versions of one event can have. Internal.
+/// Which event times the versions of one event can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VersionTimes {
     /// One.
@@ -58,7 +58,7 @@ pub enum VersionTimes {
     Any,
 }
 
-/// A version in a view or among its held rows. Internal.
+/// A version in a view or among its held rows.
 #[derive(Debug, Clone, Copy)]
 pub struct StoredVersion {
     /// Its rank.
@@ -74,7 +74,7 @@ pub struct StoredVersion {
 /// The versions of events, in no particular order.
 pub(super) type FoundVersions = HashMap<EventName, Vec<StoredVersion>>;
 
-/// The name of each of some rows, which have at least the ids. An event whose id is null has none, since nothing replaces it. Internal.
+/// The name of each of some rows, which have at least the ids. An event whose id is null has none, since nothing replaces it.
 ///
 /// # Errors
 /// The rows are not those of the view.
@@ -94,7 +94,7 @@ pub fn event_names(
     Ok(keys.iter().enumerate().map(name).collect())
 }
 
-/// The hash of the features of each canonical row, or `None` for a deletion. It must not be stored. Internal.
+/// The hash of the features of each canonical row, or `None` for a deletion. It must not be stored.
 ///
 /// # Errors
 /// The values of a column cannot be compared.
@@ -107,7 +107,7 @@ pub fn value_hashes(schema: &ViewSchema, rows: &RecordBatch) -> Result<Vec<Optio
 }
 
 /// The versions that a view and some definitions of its `held` rows have of some events, which all have the same [`VersionTimes`].
-/// Held versions are found even if they were discarded since. Reads no other features. Blocks. Internal.
+/// Held versions are found even if they were discarded since. Reads no other features. Blocks.
 ///
 /// # Errors
 /// A segment is missing or damaged.
