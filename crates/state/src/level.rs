@@ -57,8 +57,14 @@ impl Level {
     pub const KEPT_PAST: Self = Self(18);
     /// The level with mirrors that stop at `max_drift`.
     pub const DRIFT: Self = Self(19);
+    /// The level of release 0.20.
+    pub const V0_20: Self = Self(20);
+    /// The lowest level at which a node works: that of the previous release, from which a cluster is upgraded one node at a time.
+    ///
+    /// Below it, a node only replays its log, raises the level, and answers about its status and members.
+    pub const LOWEST_WORKING: Self = Self::DRIFT;
     /// The greatest level that this release supports.
-    pub const SUPPORTED: Self = Self::DRIFT;
+    pub const SUPPORTED: Self = Self::V0_20;
 }
 
 impl fmt::Display for Level {
