@@ -30,8 +30,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # Some checks compare with earlier commits.
-          fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install
