@@ -256,7 +256,7 @@ def test_a_derived_view_refuses_a_quotient_that_its_type_cannot_hold(server: Ser
 
 def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
-    affected, zero = {"view:recent", "view:worth", "service:churn"}, "0.000000000000000"
+    affected, zero = {"view:recent", "view:worth", "view:means", "service:churn"}, "0.000000000000000"
     with serving(tmp_path) as server:
         client = server.client
 
@@ -266,7 +266,7 @@ def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
 
         client.json("refresh", "worth")
         assert looked_up("churn") == [zero, [zero], zero, None]
-        for node in [*affected, "view:wallet", "view:means", "service:plain"]:
+        for node in [*affected, "view:wallet", "service:plain"]:
             assert is_shown_outdated(server, node) == [node in affected] * 2, node
         plan = client.json("apply", "shop.yaml")
         assert not plan["applied"] and named(plan, "--upgrade") == affected
@@ -283,12 +283,9 @@ def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
         assert all(column in certified.stdout + certified.stderr for column in ("paid", "third"))
 
 
-@pytest.mark.parametrize(
-    ("value", "why", "before", "after"),
-    [("1_000", "1_000 is read as 1", 1, 1000), ("nvl2('a', 1, 2) AS n", "`nvl2` could return", "1", 1)],
-)
+@pytest.mark.parametrize(("value", "before", "after"), [("1_000", 1, 1000), ("nvl2('a', 1, 2) AS n", "1", 1)])
 def test_the_third_revision_keeps_how_it_reads_a_query(
-    tmp_path: Path, value: str, why: str, before: object, after: object
+    tmp_path: Path, value: str, before: object, after: object
 ) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
     file = tmp_path / "shop.yaml"
@@ -297,6 +294,6 @@ def test_the_third_revision_keeps_how_it_reads_a_query(
     with serving(tmp_path) as server:
         for options, right in (([], before), (["--upgrade"], after)):
             plan = server.client.json("apply", "shop.yaml", "--yes", *options)
-            assert named(plan, why) == (set() if options else {"view:means"})
+            assert ("view:means" in named(plan, "--upgrade")) == (not options)
             server.client.json("refresh", "means")
             assert server.client.json("sql", "SELECT v FROM means WHERE id = 1") == {"v": right}

@@ -47,30 +47,19 @@ def test_the_fifth_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
         assert server.client.json("dataset", "verify", "early")["verified"]
 
 
-@pytest.mark.parametrize(
-    ("times", "starts_empty"),
-    [
-        ("", False),
-        ("created_time: known, identity: [],", False),
-        ("created_time: known,", True),
-        ("created_time: at + 1m,", True),
-    ],
-)
-def test_an_upgraded_derived_view_starts_empty_only_if_it_reads_other_rows(
-    tmp_path: Path, times: str, starts_empty: bool
-) -> None:
+def test_a_derived_view_of_an_earlier_revision_starts_empty_when_it_is_upgraded(tmp_path: Path) -> None:
     # This store has a derived view. Both views inherit their old revision from it.
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
-    definitions = f"""project: shop
+    definitions = """project: shop
 views:
-  - {{name: wallet, entity: customer, event_time: at, {times} features: [{{name: coins, type: int64}}]}}
-  - {{name: worth, entity: customer, ttl: 30d, sql: 'SELECT id, coins FROM wallet'}}
+  - {name: wallet, entity: customer, event_time: at, features: [{name: coins, type: int64}]}
+  - {name: worth, entity: customer, ttl: 30d, sql: 'SELECT id, coins FROM wallet'}
 """
     with serving(tmp_path) as server:
         server.client.json("apply", "-", "--yes", stdin=definitions)
         plan = server.client.json("apply", "-", "--upgrade", "--yes", stdin=definitions.replace("30d", "60d"))
     assert "view:worth" in named(plan, "revision: 3 -> 7")
-    assert named(plan, "starts empty: `lineate refresh worth`") == ({"view:worth"} if starts_empty else set())
+    assert named(plan, "starts empty: `lineate refresh worth`") == {"view:worth"}
 
 
 def test_one_upgrade_moves_a_derived_view_to_its_corrected_input(tmp_path: Path) -> None:

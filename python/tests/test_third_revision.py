@@ -30,8 +30,9 @@ def is_shown_outdated(server: Server, node: str) -> list[bool]:
         return ["apply --upgrade" in text for text in (server.client.run("show", node).stdout, page.read().decode())]
 
 
-def test_the_level_7_store_needs_no_upgrade(server: Server) -> None:
-    assert not named(server.client.json("apply", "shop.yaml", "--upgrade"), "revision")
+def test_an_upgrade_of_the_level_7_store_only_changes_its_derived_view(server: Server) -> None:
+    changed = named(server.client.json("apply", "shop.yaml", "--upgrade", "--plan"), "revision")
+    assert {name for name in changed if name.startswith("view:")} == {"view:worth"}
     assert server.client.json("show", "view:worth")["revision"] == 2
 
 

@@ -10,7 +10,7 @@ use arrow::{
 };
 use lineate_intake::{Calendar, CreatedTimeRule};
 use lineate_state::{catalog::watches::holds_rows_of, level::Level, meta::Meta};
-use lineate_types::{Revision, TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition};
 
 /// Translates created times into those of the version that gets the copies.
 pub struct CreatedTimes {
@@ -86,13 +86,13 @@ pub fn calendar_of(meta: &Meta, view: &ViewDefinition) -> Calendar {
         return Calendar::Utc;
     }
     let may_have_used_utc = |version: &ViewDefinition| {
-        version.revision == Revision::FIRST
+        !version.revision.counts_delays_in_zone()
             || version.files.as_ref().is_none_or(|files| files.time_zone.is_none())
     };
     let versions = || meta.catalog().every_view().filter(|version| version.history == view.history);
     if versions().any(may_have_used_utc) {
         Calendar::LocalOrLater
-    } else if versions().any(|version| version.revision < Revision::SEVENTH) {
+    } else if versions().any(|version| !version.revision.ends_delays_with_local_days()) {
         Calendar::Local
     } else {
         Calendar::LocalDays

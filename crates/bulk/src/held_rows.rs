@@ -449,7 +449,8 @@ impl HeldRows {
     fn implied_created(&self, created: Created, rank: Rank) -> Option<TimestampUs> {
         let order = match created {
             // Windows of all revisions rank events by their commit. Other rows only do from the sixth on.
-            Created::Null => RowOrder::in_revision(&self.to, self.to.revision.max(Revision::FIFTH)),
+            Created::Null if self.to.identity.is_some() => RowOrder::in_revision(&self.to, Revision::LATEST),
+            Created::Null => RowOrder::of(&self.to),
             Created::Undeclared if self.to.known_after().is_none() => RowOrder::Events,
             _ => return None,
         };

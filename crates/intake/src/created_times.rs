@@ -1,7 +1,7 @@
 //! Created times that follow from event times, as in `created_time: date + 1d`
 //! (`docs/design/definitions.md#created-times-that-follow-from-event-times`).
 
-use lineate_types::{DurationUs, KnownAfter, Revision, TimestampUs, ViewDefinition, Zone};
+use lineate_types::{DurationUs, KnownAfter, TimestampUs, ViewDefinition, Zone};
 
 const DAY_US: i64 = 86_400_000_000;
 
@@ -38,7 +38,7 @@ impl CreatedTimeRule {
             after: view.known_after()?,
             zone,
             calendar,
-            knows_local_days: view.revision >= Revision::SEVENTH,
+            knows_local_days: view.revision.ends_delays_with_local_days(),
         })
     }
 

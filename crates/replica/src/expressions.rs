@@ -60,7 +60,8 @@ pub struct Review {
 impl Review {
     /// The cases of the earliest change that a revision lacks. Not for the first revision, which has [`Self::differs_only`].
     pub fn difference_since(&self, revision: Revision) -> Option<&'static str> {
-        self.changes.iter().find(|(changed_in, _)| *changed_in > revision).map(|(_, cases)| *cases)
+        let change_in = |later| self.changes.iter().find(|(changed_in, _)| *changed_in == later);
+        revision.successors().find_map(change_in).map(|(_, cases)| *cases)
     }
 }
 

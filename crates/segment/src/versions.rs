@@ -48,14 +48,14 @@ pub struct EventIds {
 }
 
 impl Ranking {
-    const FIRST: Self =
-        Self { plain_reads: RowOrder::Stored, corrects_clock: false, breaks_ties_by_value: false };
-    const LATEST: Self =
-        Self { plain_reads: RowOrder::Events, corrects_clock: true, breaks_ties_by_value: true };
-
     /// The rules of a revision.
     pub fn of(revision: Revision) -> Self {
-        if revision.is_first() { Self::FIRST } else { Self::LATEST }
+        let ranks_by_commit = revision.ranks_undated_events_by_commit();
+        Self {
+            plain_reads: if ranks_by_commit { RowOrder::Events } else { RowOrder::Stored },
+            corrects_clock: ranks_by_commit,
+            breaks_ties_by_value: revision.breaks_ties_by_value(),
+        }
     }
 
     /// Returns what windows compare a row by.
@@ -83,7 +83,10 @@ impl RowOrder {
             return Ranking::of(revision).plain_reads;
         }
         // A computed view takes no corrections, and with a delay every row has a created time.
-        if revision >= Revision::SIXTH && view.computation.is_none() && view.known_after().is_none() {
+        if revision.ranks_undated_rows_by_commit()
+            && view.computation.is_none()
+            && view.known_after().is_none()
+        {
             Self::Events
         } else {
             Self::Stored
@@ -153,7 +156,7 @@ impl EventIds {
 /// Whether the rows of a view can be [late changes](crate::late_changes) under the rules of a revision.
 pub fn has_late_changes(view: &ViewDefinition, revision: Revision) -> bool {
     let has_versions = matches!(view.identity, None | Some(EventIdentity::Columns(_)));
-    revision >= Revision::SIXTH && has_versions && view.derived().is_none() && view.known_after().is_some()
+    revision.dates_late_changes() && has_versions && view.derived().is_none() && view.known_after().is_some()
 }
 
 /// The stored columns that identify an event beside its key and time. All are nullable, and there may be none. Returns `None` if the rows

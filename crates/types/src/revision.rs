@@ -2,6 +2,8 @@
 //!
 //! Correcting a wrong result changes the inputs of live models, and stored training sets would no longer verify. So a correction belongs to
 //! a new revision, and a definition keeps its revision until it is upgraded.
+//!
+//! Invariant: only the table in this file says how revisions differ. [`Revision`] has no order, so other code asks for a named property.
 
 use std::fmt;
 
@@ -17,8 +19,79 @@ pub const QUERY_WARNINGS: &str = "lineate.warnings";
 pub const DIVIDED_LENGTH: &str = "a length or a position in a list is divided as an integer here, so `/` drops the fraction; write `CAST(a AS DOUBLE) / b` to keep it, or cast the length to `BIGINT` to drop it";
 
 /// A revision of the rules by which views and services are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Revision(u32);
+
+/// Defines a method for each property. It is true in the revision under which it is listed, and in all later ones.
+macro_rules! properties {
+    ($(since $first:ident { $($(#[$doc:meta])+ $property:ident,)+ })+) => {
+        impl Revision {
+            $($(
+                $(#[$doc])+
+                #[inline]
+                pub const fn $property(self) -> bool {
+                    self.0 >= Self::$first.0
+                }
+            )+)+
+        }
+    };
+}
+
+properties! {
+    since SECOND {
+        /// Whether SQL has the basic corrections: overflows fail, times are in UTC, and NaN equals NaN. Otherwise it has the values of
+        /// the query engine alone.
+        corrects_sql,
+        /// Whether an event without a created time ranks by its corrected commit time in all reads. Otherwise it ranks lowest, except in
+        /// windows.
+        ranks_undated_events_by_commit,
+        /// Whether `last_k` orders the events of one time by their ids and values, instead of by created time and arrival.
+        breaks_ties_by_value,
+        /// Whether a delay always counts in the `time_zone` of its view. Otherwise stored rows can have been counted in UTC.
+        counts_delays_in_zone,
+    }
+    since THIRD {
+        /// Whether a correlated subquery tells apart two columns of one name, and two keys such as `a + b` and `a - b`.
+        tells_subquery_keys_apart,
+    }
+    since FOURTH {
+        /// Whether a float stays one beside a decimal. The types of a query are then only final after planning.
+        keeps_floats,
+        /// Whether a constant keeps the digits that a `float64` does not hold, and `1_000` is 1000.
+        keeps_digits,
+        /// Whether `%` and casts are corrected for decimals of 256 bits, and an expression computes a large quotient with them.
+        computes_with_256_bits,
+        /// Whether `nvl2(x, a, b)` has the type of `a` and `b`, instead of that of `x`.
+        types_nvl2_by_results,
+        /// Whether a time can be compared with a constant that nanoseconds do not reach, such as `'9999-12-31'`.
+        compares_far_times,
+        /// Whether SQL has fields of JSON, differences of times, hashes and lambdas.
+        has_added_sql,
+    }
+    since FIFTH {
+        /// Whether the `epoch` of a year has 365.25 days, and the parts of an interval keep their fraction.
+        corrects_interval_parts,
+    }
+    since SIXTH {
+        /// Whether a number in a text, such as a field of JSON, is compared by its value.
+        compares_text_as_numbers,
+        /// Whether a pushed correction or deletion in a view with a delay counts from its commit, instead of from the delay.
+        dates_late_changes,
+        /// Whether a null created time ranks as the commit time in a view without an `identity`, too. Otherwise it ranks lowest.
+        ranks_undated_rows_by_commit,
+        /// Whether an event that is corrected to another second key only counts under that key, instead of under both.
+        moves_corrected_events,
+    }
+    since SEVENTH {
+        /// Whether arithmetic with written numbers is exact, lengths are signed, and local times follow their clocks.
+        computes_exactly,
+        /// Whether steps follow the days of the `time_zone` of their events, and weeks begin on Monday. Otherwise steps count from
+        /// 1970-01-01 in UTC, which was a Thursday.
+        steps_follow_calendar,
+        /// Whether a delay such as `date + 1d` ends when the local day begins, even if the clocks change at midnight.
+        ends_delays_with_local_days,
+    }
+}
 
 impl Revision {
     /// The revision of definitions that were made below level 7. It is encoded as an absent field.
@@ -46,7 +119,7 @@ impl Revision {
     /// The text to compile with [`Self::CHECKER`] for an expression of this revision. The checker compares numbers in JSON as the
     /// definition does, so it needs to know both.
     pub fn for_checker(self, expression: &str) -> String {
-        let comment = if self >= Self::SIXTH { Self::SINCE_SIXTH } else { "" };
+        let comment = if self.compares_text_as_numbers() { Self::SINCE_SIXTH } else { "" };
         format!("{comment}{expression}")
     }
 
@@ -60,9 +133,18 @@ impl Revision {
         self.0
     }
 
-    /// Whether it lacks all corrections, as [`Self::FIRST`] does.
-    #[inline]
-    pub const fn is_first(self) -> bool {
+    /// The revision that has the properties of both. It applies if a definition of one revision reads a view of the other.
+    pub fn combined_with(self, other: Self) -> Self {
+        Self(self.0.max(other.0))
+    }
+
+    /// The revisions that came after this one, in ascending order.
+    pub fn successors(self) -> impl Iterator<Item = Self> {
+        (self.0 + 1..=Self::LATEST.0).map(Self)
+    }
+
+    /// Whether it is encoded as an absent field.
+    const fn is_first(self) -> bool {
         self.0 <= Self::FIRST.0
     }
 }

@@ -70,8 +70,9 @@ pub async fn plan_queries_revising(
                 names.extend(named);
             };
             let mut doubts = derivation.warnings();
-            // From the third revision on, these forms are right.
-            doubts.retain(|doubt| revision <= Revision::SECOND || !doubt.starts_with(WRONG_VALUES));
+            if revision.tells_subquery_keys_apart() {
+                doubts.retain(|doubt| !doubt.starts_with(WRONG_VALUES));
+            }
             doubts.extend(retention_warnings(catalog, &derivation));
             warnings.insert(name.clone(), doubts.clone());
             let found = derivation.found();

@@ -60,7 +60,8 @@ pub(crate) fn rewrite_statement(statement: &mut Statement, revision: Revision) -
 /// # Errors
 /// One of them is misused, or the revision does not have them.
 pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) -> Result<()> {
-    if (Revision::FIRST..=Revision::THIRD).contains(&revision) {
+    let is_checker = revision == Revision::CHECKER;
+    if !revision.has_added_sql() && !is_checker {
         return find(&*tree, added_name).map_or(Ok(()), |name| {
             Err(Error::Invalid(format!(
                 "`{name}` needs revision 4, but the definition has revision {revision}; run `lineate apply --upgrade`"
@@ -72,7 +73,7 @@ pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) ->
         Err(error) => ControlFlow::Break(error),
     };
     visit_expressions_mut(tree, replace).break_value().map_or(Ok(()), Err)?;
-    if revision == Revision::FOURTH { rewrites::guard_epochs(tree) } else { Ok(()) }
+    if revision.corrects_interval_parts() || is_checker { Ok(()) } else { rewrites::guard_epochs(tree) }
 }
 
 /// The level from which all nodes know the added forms of a statement. Any comparison with a far date counts as one, because only types

@@ -7,7 +7,7 @@
 //! - a plan and a single expression go through the same steps in the same order;
 //! - a correction never changes the name of a column;
 //! - the values of a released revision never change. [`first_revision`] has the rules that only it uses. The second one
-//!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys. See [`Rules`] for what the
+//!   lacks two corrections of subqueries: [`relational::SameNames`], and telling `a + b` from `a - b` in keys. See [`Revision`] for what the
 //!   later ones add.
 
 mod first_revision;
@@ -60,29 +60,9 @@ impl Rules {
         Self { revision, is_wide: false }
     }
 
-    /// Whether a float stays one beside a decimal, and a constant keeps its digits. Types are then only final after planning.
-    pub(crate) fn keep_floats(self) -> bool {
-        self.revision > Revision::THIRD
-    }
-
-    /// Whether the `epoch` and the fractions of intervals are corrected.
-    fn correct_interval_parts(self) -> bool {
-        self.revision > Revision::FOURTH
-    }
-
-    /// Whether a number in a text, such as a field of JSON, is compared by its value.
-    pub(crate) fn compare_text_as_numbers(self) -> bool {
-        self.revision > Revision::FIFTH
-    }
-
-    /// Whether arithmetic with written numbers is exact, lengths are signed, and local times follow their clocks.
-    fn compute_exactly(self) -> bool {
-        self.revision > Revision::SIXTH
-    }
-
     /// Whether `%` and the conversion of doubles are also corrected for decimals of 256 bits.
     fn correct_256_bits(self) -> bool {
-        self.is_wide || self.revision > Revision::THIRD
+        self.is_wide || self.revision.computes_with_256_bits()
     }
 }
 
@@ -96,7 +76,7 @@ pub(crate) fn for_statements(
     let engine = for_expressions(rules, config, functions)
         .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions());
-    if revision.is_first() {
+    if !revision.corrects_sql() {
         return first_revision::for_statements(engine);
     }
     let engine = engine
@@ -108,7 +88,7 @@ pub(crate) fn for_statements(
         Arc::new(SeparateLists),
         Arc::new(scalar::LateLists),
     ];
-    let after_corrections = if revision > Revision::SECOND {
+    let after_corrections = if revision.tells_subquery_keys_apart() {
         own.insert(0, Arc::new(relational::SameNames));
         relational::AFTER_CORRECTIONS
     } else {
@@ -134,14 +114,14 @@ pub(crate) fn for_expressions(
     mut functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
     let mut planners = SessionStateDefaults::default_expr_planners();
-    if !rules.revision.is_first() {
+    if rules.revision.corrects_sql() {
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
         config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
         planners.insert(0, Arc::new(scalar::ChooseTypes(rules)));
         functions =
             functions.into_iter().map(|stock| scalar::overloaded(stock, config.options(), rules)).collect();
     }
-    if rules.compute_exactly() {
+    if rules.revision.computes_exactly() {
         functions = functions.into_iter().map(scalar::retyped).collect();
     }
     functions.extend(additions::functions());
@@ -171,7 +151,7 @@ pub(crate) fn simplified(
         let read = planned.transform_up(|part| scalar::as_in_checker(part, schema).map(Transformed::yes))?;
         return Ok(simplifier.simplify(simplifier.coerce(read.data, schema)?)?);
     }
-    if rules.revision.is_first() {
+    if !rules.revision.corrects_sql() {
         return first_revision::simplified(&simplifier, planned, schema);
     }
     let typed = scalar::choose_types(planned, schema, rules)?.data;
@@ -186,7 +166,7 @@ pub(crate) fn simplified(
 /// # Errors
 /// Its types do not fit.
 pub(crate) fn can_need_wide_rules(rules: Rules, planned: Expr, schema: &DFSchema) -> Result<bool> {
-    if rules.revision <= Revision::THIRD || !planned.exists(|part| Ok(is_rounded_call(part)))? {
+    if !rules.revision.computes_with_256_bits() || !planned.exists(|part| Ok(is_rounded_call(part)))? {
         return Ok(false);
     }
     Ok(scalar::can_outgrow(&scalar::choose_types(planned, schema, rules)?.data, schema)?)

@@ -51,7 +51,7 @@ pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> Engi
         found.insert(ORDER_OF_TEXTS.to_owned());
     }
     if let Ok(Transformed { data: typed, .. }) = choose_types(written.clone(), schema, rules) {
-        if rules.compute_exactly() {
+        if rules.revision.computes_exactly() {
             found.extend(lost::in_expression(&typed, schema));
         }
         typed.apply(|part| {
@@ -171,7 +171,7 @@ pub(crate) fn of_lost_digits(
         reads_averages |= matches!(operator, LogicalPlan::TableScan(scan) if !averages_of(scan).is_empty());
         Ok(TreeNodeRecursion::Continue)
     })?;
-    if !rules.compute_exactly() || !(reads_averages || has_part(written, is_double)?) {
+    if !rules.revision.computes_exactly() || !(reads_averages || has_part(written, is_double)?) {
         return Ok(None);
     }
     Ok(with_types(written, rules).and_then(|typed| lost::in_plan(&typed, is_stored, averages_of)))

@@ -118,7 +118,7 @@ impl Planned {
 
     /// Whether it has quotients or averages that could be computed with more bits.
     pub(super) fn can_widen(&self) -> Result<bool> {
-        if self.session.revision.is_first() {
+        if !self.session.revision.corrects_sql() {
             return Ok(false);
         }
         if !can_get_quotients(&self.plan)? {

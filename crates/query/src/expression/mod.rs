@@ -42,7 +42,7 @@ fn engine(rules: Rules) -> &'static SessionState {
     static ENGINES: [[OnceLock<SessionState>; 2]; REVISIONS] =
         [const { [const { OnceLock::new() }; 2] }; REVISIONS];
     // The checker of certificates has the engine of the first revision.
-    let position = rules.revision.max(Revision::FIRST).number() as usize - 1;
+    let position = rules.revision.combined_with(Revision::FIRST).number() as usize - 1;
     ENGINES[position][usize::from(rules.is_wide)].get_or_init(|| {
         let functions = long_texts::bounded(SessionStateDefaults::default_scalar_functions());
         corrections::for_expressions(rules, statement::config(), functions).build()
@@ -113,7 +113,11 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let found = computed.data_type(&columns)?;
     let data_type = match found {
         // A difference with a constant time or a date. A node that only knows the first revision could not compile it.
-        ArrowType::Duration(TimeUnit::Nanosecond) if revision != Revision::FIRST => DataType::Duration,
+        ArrowType::Duration(TimeUnit::Nanosecond)
+            if revision.corrects_sql() || revision == Revision::CHECKER =>
+        {
+            DataType::Duration
+        }
         _ => type_of(&found, keeps_unsigned).ok_or_else(|| wrong_type(&found))?,
     };
     let physical = cast(computed, &columns, arrow_type(&data_type))?;
@@ -284,7 +288,7 @@ impl Expression for Computed {
         let warnings = || -> Result<_> {
             let rules = Rules::of(revision_of(schema.inner()));
             let mut written = planned(rules, text, schema)?;
-            if rules.compare_text_as_numbers() {
+            if rules.revision.compares_text_as_numbers() {
                 written = corrections::with_compared_numbers(written, schema)?;
             }
             Ok(warnings::of_written(written, schema, rules)?)

@@ -10,10 +10,7 @@ use datafusion::sql::sqlparser::{
 };
 use lineate_types::Revision;
 
-use crate::{
-    additions::syntax::lambda,
-    corrections::{Rules, syntax::distinct_from},
-};
+use crate::{additions::syntax::lambda, corrections::syntax::distinct_from};
 
 /// Like [`GenericDialect`], also with `FROM view FOR SYSTEM_TIME AS OF time`.
 #[derive(Debug)]
@@ -61,11 +58,11 @@ impl Dialect for SqlDialect {
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-        if self.revision.is_first() { None } else { distinct_from(parser, left) }
+        if self.revision.corrects_sql() { distinct_from(parser, left) } else { None }
     }
 
     fn supports_numeric_literal_underscores(&self) -> bool {
-        Rules::of(self.revision).keep_floats()
+        self.revision.keeps_digits()
     }
 
     supports! {

@@ -26,7 +26,7 @@ use crate::{
     BATCH_ROWS, Error, Result,
     additions::syntax::mark_lambdas,
     corrections::{
-        Rules, keep_digits,
+        keep_digits,
         optional_seconds::add_seconds,
         syntax::{join_digits, refuse_samples},
     },
@@ -85,12 +85,12 @@ pub(crate) fn parse_in(sql: &str, revision: Revision) -> Result<Parsed> {
         let why = "write `GROUP BY ROLLUP (a, b)` instead of `GROUP BY a, b WITH ROLLUP`";
         return Err(Error::Invalid(why.to_owned()));
     }
-    if !revision.is_first() {
+    if revision.corrects_sql() {
         refuse_samples(&parsed.statement)?;
     }
     nest_asof_joins(&mut parsed.statement);
     add_seconds(&mut parsed.statement);
-    if Rules::of(revision).keep_floats() {
+    if revision.keeps_digits() {
         keep_digits(&mut parsed.statement);
     }
     Ok(parsed)
@@ -108,12 +108,12 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
 pub(crate) fn parse_expression(text: &str, revision: Revision) -> Result<ast::Expr> {
     let wrong = || Error::Invalid(format!("`{text}` is not one expression"));
     let mut parsed = parse_within(&format!("SELECT {text}"), limits::EXPRESSION_TERMS, revision)?;
-    if !revision.is_first() {
+    if revision.corrects_sql() {
         add_seconds(&mut parsed.statement);
     }
     let parts = expansion(&parsed.statement).parts;
     within("parts of expressions, with their copies for `ALL` and `ANY`", parts, PARTS)?;
-    if Rules::of(revision).keep_floats() {
+    if revision.keeps_digits() {
         keep_digits(&mut parsed.statement);
     }
     let Parsed { statement: Statement::Statement(statement), parameters: 0 } = parsed else {
@@ -170,7 +170,7 @@ fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     let mut tokens = Tokenizer::new(&dialect, sql)
         .tokenize_with_location()
         .map_err(|cause| Error::Invalid(format!("this is not SQL: {cause}")))?;
-    if Rules::of(revision).keep_floats() {
+    if revision.keeps_digits() {
         join_digits(&mut tokens)?;
     }
     within("words and operators", tokens.iter().filter(|token| is_term(token)).count(), terms)?;

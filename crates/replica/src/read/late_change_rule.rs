@@ -53,8 +53,11 @@ pub(super) fn readers_in_use(meta: &Meta, history: HistoryId) -> Vec<(Revision, 
         let inputs = view.inputs().into_iter().filter_map(|input| catalog.view_by_id(input));
         for input in inputs.filter(|input| input.recorded_history() == history) {
             // A query reads an input by the later of their revisions.
-            let revision =
-                if view.derived().is_some() { view.revision.max(input.revision) } else { view.revision };
+            let revision = if view.derived().is_some() {
+                view.revision.combined_with(input.revision)
+            } else {
+                view.revision
+            };
             readers.push((revision, view));
         }
     }

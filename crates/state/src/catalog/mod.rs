@@ -511,7 +511,10 @@ pub(crate) fn check_events(from: &ViewDefinition, to: &ViewDefinition) -> Result
         )));
     }
     // Lookups of that revision would prefer a dated copy to its later corrections without a created time.
-    if to.revision.is_first() && to.created_time.is_some() && to.known_after().is_none() {
+    if !to.revision.ranks_undated_events_by_commit()
+        && to.created_time.is_some()
+        && to.known_after().is_none()
+    {
         return Err(Error::Invalid(format!(
             "{to} has events of revision 1; run `lineate apply --upgrade` first"
         )));

@@ -123,8 +123,8 @@ impl Revising {
 
     /// The level that a store needs for definitions of a revision.
     pub fn level_of(revision: Revision) -> Level {
-        let row = REVISION_LEVELS.into_iter().find(|(listed, _)| *listed >= revision);
-        row.expect("invariant: the table ends with the latest revision").1
+        let row = REVISION_LEVELS.into_iter().find(|(listed, _)| *listed == revision);
+        row.expect("invariant: the table has each revision that a definition can have").1
     }
 
     /// The revision of a new version, given that of the one before it.
@@ -174,10 +174,7 @@ impl Reviewer<'_> {
                     first.filter(|_| !is_ordered && cases.all(|other| other == first))
                 }) + self.about_steps(view)
             }
-            (_, Some(derived)) if !view.revision.is_first() => {
-                revised_queries::difference(self.catalog, view.revision, derived)?.to_owned()
-            }
-            (_, Some(_)) => "in which some queries have wrong results".to_owned(),
+            (_, Some(derived)) => revised_queries::difference(self.catalog, view.revision, derived)?.to_owned(),
             _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
         };
         Some(outdated(view.revision, &why))
@@ -214,10 +211,7 @@ impl Reviewer<'_> {
         }
         let Some(aggregates) = view.aggregates() else {
             let is_corrected = match view.derived() {
-                Some(derived) => {
-                    view.revision.is_first()
-                        || revised_queries::difference(self.catalog, view.revision, derived).is_some()
-                }
+                Some(derived) => revised_queries::difference(self.catalog, view.revision, derived).is_some(),
                 None => RowOrder::of(view) != RowOrder::in_revision(view, self.compared_revision()),
             };
             return names.filter(|_| is_corrected).collect();
@@ -231,8 +225,8 @@ impl Reviewer<'_> {
         // The values of each list order the events of all lists.
         let mut listed =
             aggregates.features.iter().filter(|it| is_list(it)).filter_map(|it| it.value.as_ref());
-        let has_other_order =
-            view.revision.is_first() || listed.any(|value| corrected.contains_key(value.text.as_str()));
+        let has_other_order = !view.revision.breaks_ties_by_value()
+            || listed.any(|value| corrected.contains_key(value.text.as_str()));
         let zone = self.zone_of_events(view);
         let is_corrected = |aggregate: &Aggregate| {
             (has_other_order && is_list(aggregate))
@@ -336,7 +330,8 @@ impl Reviewer<'_> {
     /// Whether the latest revision would hide some of the rows that a view reads until their commit, and its own does not.
     fn leaks_late_changes(self, view: &ViewDefinition) -> bool {
         let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
-        view.revision < Revision::SIXTH && has_late_changes(events.unwrap_or(view), self.compared_revision())
+        !view.revision.dates_late_changes()
+            && has_late_changes(events.unwrap_or(view), self.compared_revision())
     }
 
     /// The revision whose rules for corrections a view is compared with.
@@ -346,9 +341,9 @@ impl Reviewer<'_> {
 
     /// Whether the latest revision could compute other values than an earlier one.
     fn is_corrected(self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
-        match revision.is_first() {
-            true => self.engine.is_corrected(text, columns),
-            false => self.differs_only(revision, text, columns).is_some(),
+        match revision.corrects_sql() {
+            true => self.differs_only(revision, text, columns).is_some(),
+            false => self.engine.is_corrected(text, columns),
         }
     }
 
@@ -359,9 +354,9 @@ impl Reviewer<'_> {
         text: &str,
         columns: &[(String, DataType)],
     ) -> Option<&'static str> {
-        match revision {
-            Revision::FIRST => self.engine.differs_only(text, columns),
-            _ => self.engine.difference_since(revision, text, columns),
+        match revision.corrects_sql() {
+            true => self.engine.difference_since(revision, text, columns),
+            false => self.engine.differs_only(text, columns),
         }
     }
 
@@ -377,13 +372,13 @@ impl Reviewer<'_> {
 
     fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {
         let mut unvisited: Vec<&ViewDefinition> = inputs.collect();
-        let (mut seen, mut outdated) = (BTreeSet::new(), BTreeMap::<Revision, BTreeSet<String>>::new());
+        let (mut seen, mut outdated) = (BTreeSet::new(), BTreeMap::<u32, BTreeSet<String>>::new());
         while let Some(view) = unvisited.pop() {
             if !seen.insert(view.id) {
                 continue;
             }
             if !self.corrected_in_view(view).is_empty() {
-                outdated.entry(view.revision).or_default().insert(view.to_string());
+                outdated.entry(view.revision.number()).or_default().insert(view.to_string());
             }
             // Aggregates do not depend on the revision of their events.
             let queried = view.derived().into_iter().flat_map(|derived| &derived.inputs);
@@ -417,7 +412,7 @@ impl Reviewer<'_> {
 /// The order in which a reader of some revision puts the rows of a view, and whether it hides late changes until their commit. The later
 /// of their two revisions decides.
 pub(super) fn row_rules(view: &ViewDefinition, reader: Revision) -> (RowOrder, bool) {
-    let revision = view.revision.max(reader);
+    let revision = view.revision.combined_with(reader);
     (RowOrder::in_revision(view, revision), has_late_changes(view, revision))
 }
 

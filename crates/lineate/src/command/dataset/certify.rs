@@ -19,7 +19,7 @@ use lineate_evidence::{
     archive::{EVIDENCE, LEAK_SCRIPTS, SQL_SCRIPT, WINDOWS_SCRIPT},
     certificate::{DatasetEvidence, Obstacle, RowTally},
 };
-use lineate_types::{ErrorKind, HasKind, Revision, TimestampUs};
+use lineate_types::{ErrorKind, HasKind, TimestampUs};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -204,7 +204,7 @@ async fn corrected_columns(
     for target in targets {
         let Some((view, feature)) = target.feature.split_once('.') else { continue };
         let view = corrected::view(client, project, view).await?;
-        if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
+        if !view.events.is_empty() && corrected::corrects_sql(view.revision) {
             let events = corrected::view(client, project, &view.events).await?;
             if corrected::of_aggregates(&view, &events, counts).contains(&feature) {
                 columns.push(target.name.clone());

@@ -58,7 +58,7 @@ pub(super) async fn columns(
     let mut aggregates = BTreeSet::new();
     for (alias, name) in views {
         let view = view(client, project, name).await?;
-        if !view.events.is_empty() && view.revision > Revision::FIRST.number() {
+        if !view.events.is_empty() && corrects_sql(view.revision) {
             let events = self::view(client, &view.project, &view.events).await?;
             aggregates.extend(
                 of_aggregates(&view, &events, counts).iter().map(|feature| format!("{alias}.{feature}")),
@@ -89,7 +89,7 @@ pub(super) async fn columns(
         };
         let may_differ = has_other_aggregates
             || (!text.is_empty()
-                && service.revision > Revision::FIRST.number()
+                && corrects_sql(service.revision)
                 && (mentions(text, &from_expressions) || is_corrected(text, &inputs))
                 && counts(&Corrected::new(text, &inputs, origin)));
         match (may_differ, is_hidden) {
@@ -112,9 +112,14 @@ pub(super) async fn view(client: &Client, project: &str, name: &str) -> Result<V
     }
 }
 
+/// Whether a described definition has [corrected SQL](Revision::corrects_sql).
+pub(super) fn corrects_sql(revision: u32) -> bool {
+    Revision::new(revision).is_some_and(Revision::corrects_sql)
+}
+
 /// Refuses a definition that the checker of this program would not know.
 fn check_known(title: &str, revision: u32) -> Result<(), Error> {
-    match revision <= Revision::LATEST.number() {
+    match Revision::new(revision).is_some() {
         true => Ok(()),
         false => Err(Error::Usage(Obstacle::TooNew(format!("the revision of {title}")).to_string())),
     }

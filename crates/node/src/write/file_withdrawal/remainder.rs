@@ -88,8 +88,8 @@ impl Remainder {
         }
         let is_dated = load.state.is_of_source.is_some()
             && holds_rows_of(&view).is_none()
-            && has_late_changes(&view, Revision::SIXTH);
-        if is_dated && newest.revision < Revision::SIXTH {
+            && has_late_changes(&view, Revision::LATEST);
+        if is_dated && !newest.revision.dates_late_changes() {
             return Err(refusal(
                 "in the revision of the view, corrections in the other files would lose the time of their arrival; run \
                  `lineate apply --upgrade` first",

@@ -200,7 +200,7 @@ impl Steps {
 
     /// How the steps get the days of the totals.
     fn with_zone_of_days(&self, events: &ViewDefinition, times: &RoundTimes, first: i64) -> String {
-        let upgrade = if self.revision < Revision::SEVENTH { " with `--upgrade`" } else { "" };
+        let upgrade = if self.revision.steps_follow_calendar() { "" } else { " with `--upgrade`" };
         let name = &events.name;
         if times.begin_days_in(Zone::of(events)) {
             return format!("apply it again{upgrade}, so that it follows the `time_zone` of `{name}`");

@@ -68,10 +68,10 @@ pub(super) const PASS_KEYS: Rewrites = Rewrites { name: "pass_keys", rewrites: &
 /// # Errors
 /// It has a clause that the engine would ignore.
 pub(crate) fn prepare(revision: Revision, state: &mut SessionState, statement: &mut Statement) -> Result<()> {
-    if revision.is_first() {
+    if !revision.corrects_sql() {
         return Ok(());
     }
-    let scopes = syntax::prepare(statement, super::Rules::of(revision).keep_floats())?;
+    let scopes = syntax::prepare(statement, revision.keeps_floats())?;
     Ok(state.register_relation_planner(Arc::new(using::UsingJoins::new(scopes)))?)
 }
 

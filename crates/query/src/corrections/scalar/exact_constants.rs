@@ -166,7 +166,7 @@ pub(super) fn is_long_decimal(given: &DataType) -> bool {
 fn in_arithmetic(operand: &mut Expr, other: &Expr, keeps_places: bool, schema: &DFSchema, rules: Rules) {
     let converted = LongNumber::of(operand).and_then(|number| match other.get_type(schema).ok()? {
         // Exact arithmetic needs its digits. The engine makes the same double of it later.
-        found if found.is_floating() && rules.compute_exactly() => None,
+        found if found.is_floating() && rules.revision.computes_exactly() => None,
         found if found.is_floating() && LongNumber::of(other).is_none() => Some(number.as_double()),
         found if found.is_decimal() && keeps_places && !number.is_whole && number.has_extra_digits() => {
             number.as_decimal()

@@ -75,7 +75,7 @@ impl FinalTypes {
             other => other.map_children(|input| self.of(input).map(Transformed::yes))?.data,
         };
         let schema = Arc::new(merge_schema(&plan.inputs()));
-        let note = if self.rules.compute_exactly() { exact_arithmetic::noted } else { noted };
+        let note = if self.rules.revision.computes_exactly() { exact_arithmetic::noted } else { noted };
         let inputs = note(&schema, &plan.inputs());
         self.scopes.push(Scope { columns: schema.clone(), noted: inputs.clone() });
         let plan = plan.map_subqueries(|subquery| self.of(subquery).map(Transformed::yes))?.data;
@@ -91,7 +91,8 @@ impl FinalTypes {
         schema: &DFSchema,
         inputs: &DFSchema,
     ) -> EngineResult<LogicalPlan> {
-        let has_added_casts = matches!(plan, LogicalPlan::Values(_)) && self.rules.compute_exactly();
+        let has_added_casts =
+            matches!(plan, LogicalPlan::Values(_)) && self.rules.revision.computes_exactly();
         let typed = map_computed(plan, |mut expression| {
             if has_added_casts {
                 exact_arithmetic::mark_outer_cast(&mut expression);

@@ -55,7 +55,7 @@ fn is_float32(value: &Expr, schema: &DFSchema, rules: Rules) -> bool {
     let mut choices = alternatives(value);
     choices.retain(|choice| !is_constant(choice));
     let is_decimal = |choice: &&Expr| choice.get_type(schema).is_ok_and(|found| found.is_decimal());
-    if rules.keep_floats() && !choices.iter().all(is_decimal) {
+    if rules.revision.keeps_floats() && !choices.iter().all(is_decimal) {
         choices.retain(|choice| !is_decimal(choice));
     }
     if !choices.is_empty() {

@@ -131,7 +131,7 @@ impl AnalyzerRule for ChooseTypes {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
-        if self.0.keep_floats() {
+        if self.0.revision.keeps_floats() {
             return final_types::FinalTypes::new(self.0).of(plan);
         }
         // Recomputing a schema is slow for wide tables, so it starts with the first operator that can change a type.
@@ -168,7 +168,7 @@ impl AnalyzerRule for CorrectValues {
                 let (schema, operand_types) = (&schema, Vec::new());
                 expression.rewrite(&mut Corrector { schema, rules: self.0, has_durations, operand_types })
             })?;
-            has_durations |= self.0.correct_interval_parts()
+            has_durations |= self.0.revision.corrects_interval_parts()
                 && interval_parts::converts_duration(&corrected.data, &schema)?;
             has_new_columns |= corrected.transformed && !matches!(corrected.data, LogicalPlan::Filter(_));
             let ordered = ordering::in_operator(corrected.data, &schema)?;
@@ -187,17 +187,17 @@ fn with_new_schema(plan: LogicalPlan, inputs: &DFSchema) -> EngineResult<Logical
 pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) -> Rewritten {
     expression.transform_down_up(
         |mut part| {
-            if rules.compare_text_as_numbers() {
+            if rules.revision.compares_text_as_numbers() {
                 part = text_numbers::compare_choices(part, schema);
             }
-            if rules.compute_exactly() {
+            if rules.revision.computes_exactly() {
                 exact_arithmetic::mark_written_cast(&mut part);
             }
             float_literals::narrow(part, schema, rules)
         },
         |part| {
             let coerce = |part| choose_operand_types(part, schema, rules);
-            let typed = match rules.compute_exactly() {
+            let typed = match rules.revision.computes_exactly() {
                 true => exact_arithmetic::correct(part, schema, |part| {
                     retyped::resolve(
                         retyped::keep_places(local_clocks::correct(part, schema, coerce)?),
@@ -213,16 +213,21 @@ pub(super) fn choose_types(expression: Expr, schema: &DFSchema, rules: Rules) ->
 
 /// Does [`choose_types`] for a part whose operands have theirs.
 fn choose_operand_types(mut part: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<Expr> {
-    if rules.compare_text_as_numbers() {
+    if rules.revision.compares_text_as_numbers() {
         part = text_numbers::compare_as_numbers(part, schema);
         part = text_numbers::compare_with_subquery(part, schema)?;
     }
-    let part = if rules.keep_floats() { exact_constants::as_decimals(part, schema, rules)? } else { part };
+    let part =
+        if rules.revision.keeps_digits() { exact_constants::as_decimals(part, schema, rules)? } else { part };
     let part = arithmetic::choose_types(part, schema, rules)?;
     let part = decimals::compare_as_doubles(part, schema);
-    let part = if rules.keep_floats() { mixed_numbers::as_floats(part, schema)? } else { part };
+    let part = if rules.revision.keeps_floats() { mixed_numbers::as_floats(part, schema)? } else { part };
     let part = times::compare_clocks(part, schema)?;
-    let part = if rules.keep_floats() { far_times::compare_microseconds(part, schema)? } else { part };
+    let part = if rules.revision.compares_far_times() {
+        far_times::compare_microseconds(part, schema)?
+    } else {
+        part
+    };
     let part = overloads::resolve(part, schema)?;
     Ok(TypeCoercionRewriter::new(schema).f_up(part)?.data)
 }
@@ -282,7 +287,7 @@ impl TreeNodeRewriter for Corrector<'_> {
         let Some(first) = self.operand_types.pop().flatten() else { return Ok(Transformed::no(part)) };
         let part = ordering::correct(part, &first, self.schema)?;
         let part = patterns::correct(part, &first)?;
-        let part = if self.rules.correct_interval_parts() {
+        let part = if self.rules.revision.corrects_interval_parts() {
             interval_parts::correct(part, self.schema, self.has_durations)?
         } else {
             part

@@ -33,7 +33,7 @@ pub(in crate::corrections) fn overloaded(
 ) -> Arc<ScalarUDF> {
     let other = match stock.name() {
         IFNULL => coalesce(),
-        NVL2 if rules.keep_floats() => stock.clone(),
+        NVL2 if rules.revision.types_nvl2_by_results() => stock.clone(),
         FROM_UNIXTIME => Arc::new(ToTimestampSecondsFunc::new_with_config(config).into()),
         name if name.starts_with("to_timestamp") => {
             stock.inner().with_updated_config(config).map_or_else(|| stock.clone(), Arc::new)

@@ -72,7 +72,7 @@ impl RevisionEngine {
         match self.run(ordinary.clone(), sql).await {
             Ok(value) => value,
             // An executor tries wide quotients after an overflow, except in the first revision.
-            Err(_) if self.revision.is_first() => "fails".to_owned(),
+            Err(_) if !self.revision.corrects_sql() => "fails".to_owned(),
             Err(_) => {
                 self.run(wide.clone(), sql).await.map_or("fails".to_owned(), |value| format!("wide {value}"))
             }

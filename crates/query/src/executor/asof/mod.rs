@@ -172,7 +172,7 @@ fn comparable(
             "`{one}` is {type_of_one} and `{other}` is {type_of_other}, which cannot be compared"
         )))
     })?;
-    if rules.keep_floats() {
+    if rules.revision.keeps_floats() {
         // They are converted when their types are final.
         return Ok((one, other));
     }

@@ -57,7 +57,8 @@ impl ViewTable {
         // Only a derived view of an earlier revision can read rows in the order of that revision.
         let of_query =
             session.derivation.as_ref().map_or(Revision::LATEST, |derivation| derivation.revision());
-        let view = Arc::new(ViewDefinition { revision: view.revision.max(of_query), ..view.clone() });
+        let view =
+            Arc::new(ViewDefinition { revision: view.revision.combined_with(of_query), ..view.clone() });
         session.catalog.check_has_rows(&view)?;
         let events_at = (name.shows == Shows::Events).then(|| session.present());
         let schema = match name.shows {

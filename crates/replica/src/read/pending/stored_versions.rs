@@ -55,10 +55,11 @@ impl VersionRules {
         let versions: Vec<&ViewDefinition> =
             meta.catalog().views().filter(|version| version.history == view.history).collect();
         let readers = readers_in_use(&meta, view.history);
-        let revision = readers.iter().map(|(revision, _)| *revision).fold(view.revision, Ord::max);
+        let revision =
+            readers.iter().map(|(revision, _)| *revision).fold(view.revision, Revision::combined_with);
         let earlier_reader = readers
             .iter()
-            .find(|(revision, _)| *revision < Revision::SIXTH)
+            .find(|(revision, _)| !revision.dates_late_changes())
             .map(|(_, reader)| reader.to_string());
         let has_order = |order: RowOrder| versions.iter().any(|version| RowOrder::of(version) == order);
         let order = if has_order(RowOrder::Stored) { RowOrder::Stored } else { RowOrder::Events };

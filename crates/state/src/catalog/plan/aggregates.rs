@@ -22,7 +22,7 @@ impl Planner<'_> {
         let (mut features, mut functions, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
         let (engine, revision) = (self.engine, self.revision_of(&authored.name));
         let check = |text: &str, columns: &[(String, DataType)]| engine.check(revision, text, columns);
-        let zone = (revision >= Revision::SEVENTH).then(|| Zone::of(self.newest_of(&events)));
+        let zone = revision.steps_follow_calendar().then(|| Zone::of(self.newest_of(&events)));
         let count = of.aggregates.iter().map(aggregates::feature_count).fold(0, usize::saturating_add);
         check_limit("features", count, limits::FEATURES_PER_VIEW)?;
         for aggregate in &of.aggregates {
@@ -221,7 +221,7 @@ impl Planner<'_> {
         }
         let keys = entity.keys.iter().map(|key| stored_key(entity, key, events));
         let keys = keys.collect::<Result<Vec<KeyColumn>, Error>>()?;
-        let identity = if revision >= Revision::SIXTH {
+        let identity = if revision.moves_corrected_events() {
             crate::catalog::Catalog::identity_if_movable(events, &keys)
         } else {
             None

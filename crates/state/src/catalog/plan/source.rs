@@ -1,6 +1,6 @@
 //! Plans the source of a view, and the view for its rejected messages.
 
-use lineate_types::{EventIdentity, Revision, ViewDefinition};
+use lineate_types::{EventIdentity, ViewDefinition};
 
 use super::{ChangeKind, Planner, source_changes};
 use crate::{
@@ -327,7 +327,7 @@ fn names_last_change(column: &str) -> bool {
 /// What a person may not expect of a source.
 fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
     let sets_created_times = view.created_time.is_some() && view.known_after().is_none();
-    let ranks_undated_lowest = view.identity.is_none() && view.revision < Revision::SIXTH;
+    let ranks_undated_lowest = view.identity.is_none() && !view.revision.ranks_undated_rows_by_commit();
     let corrections = (sets_created_times && ranks_undated_lowest && !source.reads_snapshots()).then_some(
         "its rows always get a created time, so a correction that you write needs a later one; with null there, it loses",
     );

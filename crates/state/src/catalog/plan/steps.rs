@@ -76,7 +76,7 @@ impl Planner<'_> {
                 )));
             }
             let kept = aggregates_of(view).find(|aggregate| has_other_steps(aggregate, zone));
-            if let Some(kept) = kept.filter(|_| view.revision >= Revision::SEVENTH) {
+            if let Some(kept) = kept.filter(|_| view.revision.steps_follow_calendar()) {
                 warnings.push(format!(
                     "warning: {view} keeps the days of {}; apply it and its services again for those of {zone}",
                     kept.step_zone.unwrap_or(Zone::UTC)
@@ -179,7 +179,7 @@ fn unfit_step(step: DurationUs, zone: Zone, revision: Revision) -> Option<(Strin
     if zone == Zone::UTC {
         return None;
     }
-    if revision < Revision::SEVENTH {
+    if !revision.steps_follow_calendar() {
         let why = format!("the steps of revision {revision} count in UTC");
         return Some((why, "run `lineate apply --upgrade`, or leave `step` out"));
     }

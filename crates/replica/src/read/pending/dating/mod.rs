@@ -75,9 +75,9 @@ type NamedRows = Vec<(EventName, NewRow)>;
 
 /// Whether a definition in use keeps the corrections of a view from earlier labels even if they have the time of the delay.
 pub fn readers_date_changes(meta: &Meta, view: &ViewDefinition) -> bool {
-    has_late_changes(view, Revision::SIXTH)
-        && (meta.catalog().views_in(view.history).any(|version| version.revision >= Revision::SIXTH)
-            || readers_in_use(meta, view.history).iter().any(|(revision, _)| *revision >= Revision::SIXTH))
+    has_late_changes(view, Revision::LATEST)
+        && (meta.catalog().views_in(view.history).any(|version| version.revision.dates_late_changes())
+            || readers_in_use(meta, view.history).iter().any(|(revision, _)| revision.dates_late_changes()))
 }
 
 impl<'a> Dater<'a> {
