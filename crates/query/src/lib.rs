@@ -1,5 +1,5 @@
 //! SQL over a node: the rows of views now, at another time and in all versions, training sets, lineage, and the store itself. The
-//! expressions of on-demand features are compiled here, too, and the [`tasks`] of joins are moved to other nodes.
+//! expressions of on-demand features are compiled here, too.
 //!
 //! The query engine is `DataFusion`. It can neither be interrupted nor survive a refused allocation, so it runs in child processes
 //! (`docs/design/sql-and-exports.md#executors`). `executor` is the code of such a process, `host` that of the server, and `protocol` what
@@ -24,7 +24,6 @@ mod once;
 mod plan_checks;
 mod protocol;
 mod statement;
-pub mod tasks;
 mod type_limits;
 mod value_sizes;
 mod values;
