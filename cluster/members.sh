@@ -109,23 +109,18 @@ store_token() {
   echo "the token of kubernetes-operator is in the Secret $NAME-operator"
 }
 
-# Puts a token with only the role $1 into its Secret, also once for each store. During an upgrade, the store refuses the role until the
-# last node runs a release that has it, and the leader changes meanwhile.
+# Puts a token with only the role $1 into its Secret, also once for each store. During an upgrade, the leader changes meanwhile.
 store_token_for() {
   local secret=$NAME-$1-token store known access grant
   find_leader "$NODES" || return
   store=$(jq --raw-output .store_id <<<"$status")
   known=$(store_of "$secrets/$secret") || return
   [[ $known == "$store" ]] && return
-  [[ $(lineate --version) == "lineate 0.16."* ]] && refuse "the role $1 needs release 0.17; use a newer image, or set tokenSecret"
   access=$(lineate access list --format json) || return
   if [[ $(jq '.callers == []' <<<"$access") == true ]]; then
     refuse "the store has no grants, so it admits no token for $1; make the first one with \`lineate access grant\`, and upgrade again"
   fi
-  if ! grant=$(lineate access grant "kubernetes-$1" --role "$1" --new-token --format json); then
-    echo "waiting to grant the role $1, which needs level 17; the store has level $(jq .level <<<"$status")"
-    return 1
-  fi
+  grant=$(lineate access grant "kubernetes-$1" --role "$1" --new-token --format json) || return
   jq --arg store "$store" '{stringData: {token, $store}}' <<<"$grant" | patch_secret "$secrets/$secret" || return
   echo "the token of kubernetes-$1 is in the Secret $secret"
 }
