@@ -1,5 +1,6 @@
 //! The errors of a replica, and of the node around it.
 
+use lineate_state::level::Level;
 use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, PeerId, limits};
 
 /// An error of a replica or a node.
@@ -31,6 +32,12 @@ pub enum Error {
     /// This node does not lead its cluster, or has only begun to. Nothing was changed.
     #[error("this node is not ready to lead its cluster; retry")]
     NotReady,
+    /// The store is below the lowest level at which a node works. Nothing was changed.
+    #[error("this node only works once its store has reached level {}; {remedy}", Level::LOWEST_WORKING)]
+    BelowWorkingLevel {
+        /// What lets the level rise.
+        remedy: String,
+    },
     /// Too few nodes of a cluster could take the files that a command refers to. Nothing was changed.
     #[error(
         "files were copied to {have} of {of} nodes, which is not a majority{why}; retry when more nodes are reachable"
@@ -158,6 +165,7 @@ impl HasKind for Error {
             Self::Delta(error) => error.kind(),
             Self::Cancelled
             | Self::NotReady
+            | Self::BelowWorkingLevel { .. }
             | Self::NoCopies { .. }
             | Self::Peer { .. }
             | Self::ObjectStore(_)

@@ -41,7 +41,7 @@ pub use memory_limit::MemoryLimit;
 pub use replica::{
     CommandTexts, CurrentCallers, ErasedEntities, ErasedKeys, HostClock, LogSpace, LongReads, Membership,
     Observers, OpenedReplica, Recovery, Replica, ReplicaOptions, Shared, StoreClock, StoreCopy, StoredFiles,
-    SystemClock, grow_into_cluster, keeps_up, notice_of_erased, system,
+    SystemClock, WorkingLevel, grow_into_cluster, keeps_up, notice_of_erased, system,
 };
 pub use request_memory::RequestMemory;
 

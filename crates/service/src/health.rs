@@ -23,7 +23,7 @@ pub(crate) enum State {
     Ready,
     /// Reads only: the disk is nearly full, or the system clock jumped.
     ReadOnly,
-    /// Nothing yet: the log has no leader, or the system clock is far behind.
+    /// Nothing yet: the log has no leader, the level of the store is too low, or the system clock is far behind.
     NotReady,
     /// Shutting down; requests in flight finish.
     Stopping,
@@ -158,7 +158,13 @@ fn judge(node: &Node) -> (State, Vec<String>) {
         let missing = node.cluster().check_majority().err().map(|error| error.to_string());
         return (State::NotReady, vec![missing.unwrap_or_else(|| "the log has no leader yet".to_owned())]);
     }
-    match node.time().clock().fault {
+    let fault = node.time().clock().fault;
+    if let Err(refusal) = node.cluster().working_level().check() {
+        // A wrong clock can be what keeps the level from rising.
+        let reasons = [refusal.to_string()].into_iter().chain(fault.map(|fault| fault.to_string()));
+        return (State::NotReady, reasons.collect());
+    }
+    match fault {
         Some(fault @ ClockFault::Jumped { .. }) => return (State::ReadOnly, vec![fault.to_string()]),
         Some(fault @ ClockFault::Behind { .. }) => return (State::NotReady, vec![fault.to_string()]),
         None => {}

@@ -46,27 +46,32 @@ const PROVIDERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts all tasks.
 pub fn start(app: &App) {
-    tokio::spawn(finish_erasures(app.downgrade(), app.stop().clone()));
+    spawn_work(app, finish_erasures(app.downgrade(), app.stop().clone()));
     // An embedded store is open for one command, which may only read.
     if !app.is_embedded() {
-        tokio::spawn(refresh_on_schedules(app.downgrade(), app.stop().clone()));
-        tokio::spawn(check_on_schedules(app.downgrade(), app.stop().clone()));
+        spawn_work(app, refresh_on_schedules(app.downgrade(), app.stop().clone()));
+        spawn_work(app, check_on_schedules(app.downgrade(), app.stop().clone()));
     }
     if app.network().is_none() {
         return;
     }
     tokio::spawn(note_commit_times(app.downgrade(), app.stop().clone()));
     tokio::spawn(hand_over_when_full(app.downgrade(), app.stop().clone()));
-    tokio::spawn(compare_daily(app.downgrade(), app.stop().clone()));
+    spawn_work(app, compare_daily(app.downgrade(), app.stop().clone()));
     if app.signer().wanted_key().is_some() {
-        tokio::spawn(record_first_key(app.downgrade(), app.stop().clone()));
+        spawn_work(app, record_first_key(app.downgrade(), app.stop().clone()));
     }
+}
+
+/// Starts a task that reads or changes the store, and so waits for its working level.
+fn spawn_work(app: &App, work: impl Future<Output = ()> + Send + 'static) {
+    app.node().cluster().working_level().spawn(work, app.stop());
 }
 
 /// Follows the sources of views while this node leads. Must be called before the app takes requests. Only the first call counts.
 pub fn follow_sources(app: &App, sources: Sources) {
     if app.set_sources(sources.clone()) {
-        tokio::spawn(sources.run(app.node().clone(), app.stop().clone()));
+        spawn_work(app, sources.run(app.node().clone(), app.stop().clone()));
     }
 }
 
@@ -96,10 +101,10 @@ pub fn follow_providers(app: &App, providers: Option<Arc<Providers>>) {
 pub fn send_alerts(app: &App, addresses: &[Webhook]) {
     for webhook in addresses {
         let mut sender = Sender::new(webhook.clone(), app.watcher().clone());
-        let (app, stop) = (app.downgrade(), app.stop().clone());
-        tokio::spawn(async move {
+        let (weak, stop) = (app.downgrade(), app.stop().clone());
+        spawn_work(app, async move {
             while stop.run_until_cancelled(sleep(CHECKS_PAUSE)).await.is_some() {
-                let Some(app) = app.upgrade() else { return };
+                let Some(app) = weak.upgrade() else { return };
                 stop.run_until_cancelled(sender.send_due(app.node())).await;
             }
         });

@@ -21,9 +21,9 @@ pub(crate) const GROUPS: [Group; 4] = [
 /// How far a store has windows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Its program is too old, or the run has none.
+    /// The run has none.
     #[default]
-    Unsupported,
+    Absent,
     /// Its rows are events. The windows may be defined in part.
     Events,
     /// Their definition was acknowledged.

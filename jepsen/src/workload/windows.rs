@@ -20,8 +20,6 @@ use crate::{
     table,
 };
 
-/// The level of a store from which it has windows.
-const LEVEL: u32 = 2;
 const SERVICE: &str = "windows";
 const WINDOW: &str = "36500d";
 
@@ -46,7 +44,7 @@ async fn work(context: &Context, random: &mut Random) -> Result<()> {
 /// What a store is known to have.
 pub(crate) fn definitions(stage: Stage) -> Vec<DefinitionFile> {
     let windows = match stage {
-        Stage::Unsupported => return table::definitions(),
+        Stage::Absent => return table::definitions(),
         Stage::Events => None,
         Stage::Defined => Some(DefinitionFile { name: "windows.yaml".into(), yaml: yaml() }),
     };
@@ -69,17 +67,13 @@ fn yaml() -> String {
     )
 }
 
-/// Defines the views of the workload in a new store. They have events unless its program is too old for that.
+/// Defines the views of the workload in a new store. Their rows are events.
 ///
 /// # Errors
 /// The server refuses or is gone.
 pub(crate) async fn define_views(client: &Client, history: &Shared) -> Result<()> {
-    let status = ask("the status", client.status()).await?;
-    // A new cluster has not raised its level yet. Applying waits for that.
-    let mut levels = status.members.iter().map(|member| member.supported_level).chain([status.level]);
-    let stage = if levels.any(|level| level >= LEVEL) { Stage::Events } else { Stage::Unsupported };
-    ask("defining", client.apply(definitions(stage))).await?;
-    history.lock().windows.stage = stage;
+    ask("defining", client.apply(definitions(Stage::Events))).await?;
+    history.lock().windows.stage = Stage::Events;
     Ok(())
 }
 
@@ -94,7 +88,7 @@ pub(crate) async fn define(client: &Client, history: &Shared) -> Result<bool> {
         ask("defining windows", applying).await?;
         history.lock().windows.stage = Stage::Defined;
     }
-    Ok(stage != Stage::Unsupported)
+    Ok(stage != Stage::Absent)
 }
 
 /// Looks up the windows of some things and of as many shelves, now or at an earlier `as_of`. Returns the `as_of` of the answer, which

@@ -6,7 +6,9 @@ use std::{
     process::Command,
 };
 
-use lineate_harness::{Cluster, Deadline};
+use lineate_harness::{Cluster, eventually};
+use lineate_server::Level;
+use lineate_storage::{DataDir, OpenMode};
 use lineate_types::Hash;
 use serde_json::{Value, json};
 
@@ -103,16 +105,32 @@ impl Fixture {
     }
 }
 
+/// The ends of the paths of keys that answers no longer have. They repeated other keys under the names of format 2.
+const DROPPED_KEYS: [&str; 6] = [
+    " .cut",
+    " .fields .started",
+    " .fields .ended",
+    " .fields .spine .rows",
+    " .fields .inputs[] .id",
+    " .fields .inputs[] .title",
+];
+
+fn is_dropped(path: &str) -> bool {
+    let without_places: String = path.chars().filter(|letter| !letter.is_ascii_digit()).collect();
+    DROPPED_KEYS.iter().any(|key| without_places.ends_with(key))
+}
+
 /// Checks that an answer has all that an earlier one had. A later release may add fields, and warn about a revision.
 fn assert_has(answer: &Value, earlier: &Value, path: &str) {
     match (answer, earlier) {
         (Value::Object(answer), Value::Object(earlier)) => {
             for (name, earlier) in earlier {
-                let answer = answer.get(name).unwrap_or_else(|| panic!("{path}: `{name}` is missing"));
-                if name == "revision_warning" && earlier.is_null() {
-                    continue;
+                let path = format!("{path} .{name}");
+                match answer.get(name) {
+                    None => assert!(is_dropped(&path), "{path} is missing"),
+                    Some(_) if name == "revision_warning" && earlier.is_null() => {}
+                    Some(answer) => assert_has(answer, earlier, &path),
                 }
-                assert_has(answer, earlier, &format!("{path} .{name}"));
             }
         }
         (Value::Array(answer), Value::Array(earlier)) if answer.len() == earlier.len() => {
@@ -203,20 +221,103 @@ fn backup_of_format_4_is_restored_with_the_same_answers() {
 }
 
 #[test]
-fn cluster_of_format_4_starts_answers_and_takes_writes() {
-    let fixture = Fixture::of(4);
-    let program = crate::program::path();
-    let mut cluster = Cluster::new(program, fixture.place.path(), 3).expect("free ports");
-    for number in cluster.numbers() {
-        assert!(cluster.data_dir(number).join("MEMBER").exists());
-        cluster.start(number).expect("starts");
+fn store_of_format_4_stays_closed_while_a_wrong_clock_keeps_its_level_from_rising() {
+    const DAY_US: i64 = 86_400_000_000;
+    let (fixture, other) = (Fixture::of(4), Place::new());
+    other.json("init");
+    let clock_file = |store: PathBuf| DataDir::open(&store, OpenMode::Existing).expect("opens").clock_file();
+    let mut setting = clock_file(other.path().join("store")).read().expect("was stored");
+    setting.booted_at_us -= DAY_US;
+    clock_file(fixture.path("store")).write(&setting).expect("writes");
+
+    let (_, message) = fixture.run(EMBEDDED, "cluster status", "").error();
+    let level = format!("reached level {}", Level::LOWEST_WORKING);
+    assert!(message.contains(&level) && message.contains("clock cannot be trusted"), "{message}");
+    fs::remove_file(fixture.path("store/CLOCK")).expect("removes");
+    assert_eq!(fixture.json(EMBEDDED, "cluster status")["level"], Level::SUPPORTED.0);
+}
+
+/// Starts some of the three nodes of a fixture.
+fn start_nodes(fixture: &Fixture, numbers: &[usize]) -> Cluster {
+    let mut cluster = Cluster::new(crate::program::path(), fixture.place.path(), 3).expect("free ports");
+    for number in numbers {
+        assert!(cluster.data_dir(*number).join("MEMBER").exists());
+        cluster.start(*number).expect("starts");
     }
-    let deadline = Deadline::start();
-    for number in cluster.numbers() {
-        while cluster.server(number).expect("runs").get("/health/ready").expect("answers").status != 200 {
-            deadline.pause(format!("node {number} is not ready"));
+    cluster
+}
+
+fn page(cluster: &mut Cluster, number: usize, path: &str) -> (u16, String) {
+    let page = cluster.server(number).expect("runs").get(path).expect("answers");
+    (page.status, page.body)
+}
+
+fn wait_until_ready(cluster: &mut Cluster, numbers: &[usize]) {
+    for number in numbers {
+        eventually!(page(cluster, *number, "/health/ready").0 == 200, "node {number} is not ready");
+    }
+}
+
+/// What a cluster says while node 3 holds its level back.
+const WITHOUT_NODE_3: &str = "node 3 does not answer: start it, or run `lineate cluster remove 3`";
+
+/// Starts nodes 1 and 2 of a fixture, and waits until they miss node 3.
+fn start_without_node_3(fixture: &Fixture) -> Cluster {
+    let mut cluster = start_nodes(fixture, &[1, 2]);
+    for number in [1, 2] {
+        eventually!(
+            page(&mut cluster, number, "/health").1.contains(WITHOUT_NODE_3),
+            "node {number} misses none"
+        );
+    }
+    cluster
+}
+
+#[test]
+fn cluster_of_format_4_names_an_absent_node_and_answers_once_that_is_removed() {
+    let fixture = Fixture::of(4);
+    let mut cluster = start_without_node_3(&fixture);
+    for number in [1, 2] {
+        for path in ["/health/ready", "/health/ready?stale=1h", "/", "/lookup"] {
+            let (status, body) = page(&mut cluster, number, path);
+            assert!(status == 503 && body.contains(WITHOUT_NODE_3), "{path}: {status} {body}");
+        }
+        for path in ["/health", "/metrics"] {
+            assert_eq!(page(&mut cluster, number, path).0, 200, "{path}");
         }
     }
+    let both = format!("--addr {},{}", cluster.address(1), cluster.address(2));
+    let (kind, message) = fixture.run(&both, "push shop/profile@v2", NEW_ROW).error();
+    assert!(kind == "unavailable" && message.contains(WITHOUT_NODE_3), "{kind}: {message}");
+    let status = || fixture.json(&both, "cluster status");
+    eventually!(status()["cluster"]["state"] == "stopped", "{}", status());
+    assert_eq!(status()["level"], 1);
+
+    fixture.json(&both, "cluster remove 3");
+    wait_until_ready(&mut cluster, &[1, 2]);
+    assert_eq!(status()["level"], Level::SUPPORTED.0);
+    fixture.check_answers("cluster", &both);
+    fixture.check_use(&both);
+}
+
+#[test]
+fn cluster_of_format_4_answers_once_a_node_without_its_disk_is_replaced() {
+    let fixture = Fixture::of(4);
+    let mut cluster = start_without_node_3(&fixture);
+    fs::remove_dir_all(cluster.data_dir(3)).expect("removes");
+    cluster.start(3).expect("starts");
+    fixture.json(&format!("--addr {},{}", cluster.address(1), cluster.address(2)), "cluster replace 3");
+    wait_until_ready(&mut cluster, &[1, 2, 3]);
+    let replaced = format!("--addr {}", cluster.address(3));
+    fixture.check_answers("cluster", &replaced);
+    fixture.json(&replaced, "cluster compare");
+}
+
+#[test]
+fn cluster_of_format_4_starts_answers_and_takes_writes() {
+    let fixture = Fixture::of(4);
+    let mut cluster = start_nodes(&fixture, &[1, 2, 3]);
+    wait_until_ready(&mut cluster, &[1, 2, 3]);
     let all = format!("--addr {}", cluster.addresses());
     fixture.check_answers("cluster", &all);
     fixture.check_use(&all);
@@ -678,6 +779,18 @@ fn store_and_backup_of_level_19_keep_their_shown_and_accepted_drift() {
         }
         assert_eq!(fixture.json(&target, "verify")["verified"], true);
         server.process.stop().expect("stops");
+    }
+}
+
+#[test]
+fn store_and_backup_of_level_20_answer_as_they_did_and_take_writes() {
+    let fixture = Fixture::named("level-20");
+    fixture.json("--data-dir restored", "restore backup --no-later-erasures");
+    for directory in ["store", "restored"] {
+        let target = format!("--data-dir {directory}");
+        fixture.check_answers("store", &target);
+        fixture.check_use(&target);
+        fixture.check_erased(directory);
     }
 }
 

@@ -142,6 +142,9 @@ impl Background {
     /// # Errors
     /// The log cannot be written.
     pub(crate) async fn finish(&self) -> Result<()> {
+        if !self.replica.working_level().is_reached() {
+            return Ok(());
+        }
         self.delta_tables.update_all().await;
         self.log_space.forget_erased(&self.replica).await?;
         self.log_space.cut_backed_up(&self.replica).await

@@ -14,7 +14,7 @@ use tokio::{sync::watch, task::JoinHandle};
 
 use super::{Inner, Node};
 use crate::{
-    Result,
+    Error, Result,
     api::{Options, Progress},
     background::{Background, DeltaTables, SegmentPlace},
     meta,
@@ -33,7 +33,8 @@ impl Node {
     /// Opens or creates the store in a directory and applies its log.
     ///
     /// # Errors
-    /// Returns an error if the directory is in use, damaged, or was written by a newer release.
+    /// Returns an error if the directory is in use, damaged, or was written by a newer release; or if the level of an old
+    /// store cannot be raised.
     pub async fn open(options: Options) -> Result<Self> {
         Self::open_with_progress(options, |_| ()).await
     }
@@ -67,18 +68,16 @@ impl Node {
         let replica = &node.inner.replica;
         replica.remove_left_over().await?;
         replica.initialize_ledger(node.data_dir().store_id(), signing_key).await?;
+        raise_level(replica).await?;
         if let Err(error) = meta::forget_unnamed_texts(replica).await {
             tracing::warn!(%error, "failed to remove unreferenced texts, will retry");
-        }
-        if let Err(error) = replica.raise_level(None).await {
-            tracing::warn!(%error, "the level of the store was not raised; the next start does it");
         }
         node.begin_tasks([]);
         Ok(node)
     }
 
     /// Opens the store of a node of a cluster, and joins the cluster. Does not wait for the other nodes: until there
-    /// is a leader, and on all nodes but the leader, most requests fail.
+    /// is a leader and the store has a [working level](lineate_replica::WorkingLevel), and on all nodes but the leader, most requests fail.
     ///
     /// # Errors
     /// As [`Node::open`], or the directory does not belong to a member of a cluster.
@@ -92,7 +91,7 @@ impl Node {
         let copies = background.clone().keep_copies(named_at_start.clone(), work.stop().clone());
         let (store, stop) = (node.data_dir().store_id(), work.stop().clone());
         let leading = replica.clone().prepare_to_lead(store, signing_key, stop);
-        let levels = replica.clone().raise_level_when_possible(peers.clone(), work.stop().clone());
+        let levels = replica.clone().raise_level_when_possible(work.stop().clone());
         let removal = replica.clone().watch_removal(node.cluster().peer(), peers, work.stop().clone());
         node.begin_tasks([
             tokio::spawn(copies),
@@ -103,17 +102,19 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts the remaining background tasks, which run until the node stops.
+    /// Starts the background work, which runs from the working level on until the node stops. `begun` are the tasks that raising the level
+    /// and changing the members need.
     fn begin_tasks(&self, begun: impl IntoIterator<Item = JoinHandle<()>>) {
         let Inner { background, online, replica, uploads, work, tasks, .. } = self.inner.as_ref();
         let (stop, commands) = (work.stop(), replica.commands.clone());
         let watched = replica.clone();
         let erasures = move || watched.rows().erasures().begun();
+        let level = replica.working_level();
         let running = [
-            tokio::spawn(background.clone().run(stop.clone())),
-            tokio::spawn(self.inner.read_recorder.clone().run(stop.clone())),
-            tokio::spawn(online.clone().run_fills(stop.clone())),
-            tokio::spawn(uploads.clone().run_expiry(move || commands.now(), erasures, stop.clone())),
+            level.spawn(background.clone().run(stop.clone()), stop),
+            level.spawn(self.inner.read_recorder.clone().run(stop.clone()), stop),
+            level.spawn(online.clone().run_fills(stop.clone()), stop),
+            level.spawn(uploads.clone().run_expiry(move || commands.now(), erasures, stop.clone()), stop),
         ];
         tasks.lock().unwrap_or_else(PoisonError::into_inner).extend(running.into_iter().chain(begun));
     }
@@ -175,6 +176,26 @@ impl Node {
     pub async fn failed(&self) -> Failure {
         self.inner.replica.commands.failed().await
     }
+}
+
+/// Raises the level of a store without a cluster.
+///
+/// # Errors
+/// The store stays below the working level. One that has it opens all the same, so that its clock can be confirmed or its disk freed.
+async fn raise_level(replica: &Replica) -> Result<()> {
+    match replica.raise_level().await {
+        Ok(()) => {}
+        Err(error) if replica.working_level().is_reached() => {
+            tracing::warn!(%error, "the level of the store was not raised; the next start does it");
+        }
+        Err(error) => {
+            let remedy = format!(
+                "raising it failed: {error}; a command for that needs the release that the store had before"
+            );
+            return Err(Error::BelowWorkingLevel { remedy });
+        }
+    }
+    replica.working_level().check()
 }
 
 impl Inner {

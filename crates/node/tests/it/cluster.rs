@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -69,8 +69,8 @@ struct Reachable {
     /// Whether nodes share the work of joins even if they have all files.
     spread_joins: AtomicBool,
     fault: Mutex<Option<Fault>>,
-    /// The node whose release only supports the first level; 0 if there is none.
-    outdated: AtomicU16,
+    /// The node that has an earlier release, and the greatest level that it supports.
+    outdated: Mutex<Option<(u16, Level)>>,
 }
 
 impl Reachable {
@@ -221,9 +221,9 @@ impl Peers for Wire {
     }
 
     fn release(&self) -> Release {
-        match self.reachable.outdated.load(Ordering::Relaxed) == self.from.node() {
-            true => Release { supported: Level::FIRST, ..Release::THIS },
-            false => Release::THIS,
+        match *self.reachable.outdated.lock().expect("locks") {
+            Some((node, supported)) if node == self.from.node() => Release { supported, ..Release::THIS },
+            _ => Release::THIS,
         }
     }
 
@@ -279,17 +279,21 @@ impl Cluster {
 
     /// As [`Self::start`], with so many nodes, and an object store.
     pub(crate) async fn of(nodes: u16, cache_bytes: usize, objects: Option<ObjectOptions>) -> Self {
-        Self::found(nodes, cache_bytes, objects, Reachable::default()).await
+        let cluster = Self::found(nodes, cache_bytes, objects, Reachable::default()).await;
+        cluster.define().await;
+        cluster
     }
 
-    /// Three nodes, one of which has a release that only supports the first level.
-    pub(crate) async fn with_first_level_on(node: u16) -> Self {
-        Self::found(3, 0, None, Reachable { outdated: node.into(), ..Reachable::default() }).await
+    /// Three nodes without definitions, one of which has a release that supports no greater level than this.
+    pub(crate) async fn with_outdated(node: u16, supported: Level) -> Self {
+        let outdated = Mutex::new(Some((node, supported)));
+        Self::found(3, 0, None, Reachable { outdated, ..Reachable::default() }).await
     }
 
     /// Starts that node again with this release.
     pub(crate) async fn upgrade(&mut self) {
-        let peer = PeerId::new(self.reachable.outdated.swap(0, Ordering::Relaxed), 7);
+        let (node, _) = self.reachable.outdated.lock().expect("locks").take().expect("a node is outdated");
+        let peer = PeerId::new(node, 7);
         self.stop_node(peer).await;
         self.start_again(peer).await;
     }
@@ -309,9 +313,14 @@ impl Cluster {
             Member { peer, cluster: Some(founding.clone()) }.write(&data_dir).expect("writes");
             nodes.push(open(directory.path(), peer, cache_bytes, &reachable, objects.clone()).await);
         }
-        let cluster = Self { nodes, reachable, directory, objects };
-        cluster.lead(async |node| node.definitions().apply(&tester(), &definitions(), false).await).await;
-        cluster
+        Self { nodes, reachable, directory, objects }
+    }
+
+    /// Waits for the working level, as a server does before it admits a request, and applies the definitions.
+    pub(crate) async fn define(&self) {
+        let works = |node: &Node| node.cluster().working_level().is_reached();
+        until("the working level", || self.nodes.iter().all(works)).await;
+        self.lead(async |node| node.definitions().apply(&tester(), &definitions(), false).await).await;
     }
 
     pub(crate) async fn load(&self, lines: String) {

@@ -17,6 +17,7 @@ mod fair_queue;
 mod hot_table;
 mod late_events;
 mod ledger_files;
+mod levels;
 mod lost_files;
 mod lost_segments;
 mod membership;

@@ -1,4 +1,4 @@
-//! Aggregates in a cluster whose nodes hold some of the segments each, and in one that is being upgraded.
+//! Aggregates in a cluster whose nodes hold some of the segments each.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,9 +10,8 @@ use lineate_node::{
     CompactionBounds, Error, Node,
     api::{DefinitionChanges, LoadRequest, LookupRequest},
 };
-use lineate_state::level::Level;
 use lineate_training::DatasetRows;
-use lineate_types::{ErrorKind, HasKind, PastTime, TimestampUs, limits};
+use lineate_types::{PastTime, TimestampUs, limits};
 use serde_json::{Value, json};
 
 use crate::{
@@ -200,32 +199,5 @@ async fn every_node_counts_the_events_by_both_keys_after_the_leader_stopped_copy
     let dataset = node.meta().read().datasets().last().cloned().expect("was created");
     let read = tokio::task::block_in_place(|| DatasetRows::new(node, &dataset).expect("opens").next());
     payments.check(&read.expect("has rows").expect("reads"), at);
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn events_are_refused_with_the_nodes_to_upgrade_until_these_are_upgraded() {
-    let mut cluster = Cluster::with_first_level_on(3).await;
-    // Any node can win the first election, also the one that is to be upgraded.
-    for leader in [3, 1] {
-        cluster.let_lead(leader).await;
-        let refused = cluster
-            .lead(async |node: Node| match apply(&node, &with_service()).await {
-                Err(error) if error.kind() == ErrorKind::Conflict => Ok(error.to_string()),
-                other => other.map(|_| "it was applied".to_owned()),
-            })
-            .await;
-        assert!(
-            refused.contains("needs level 2") && refused.contains("upgrade node 3 to release"),
-            "{refused}"
-        );
-    }
-    for node in &cluster.nodes {
-        node.cluster().include_acknowledged().await.expect("catches up");
-        assert_eq!(node.meta().read().level(), Level::FIRST);
-        assert_eq!(node.catalog().views().count(), 1, "nothing was applied");
-    }
-    cluster.upgrade().await;
-    assert!(cluster.lead(async |node: Node| apply(&node, &with_service()).await).await.applied);
     cluster.stop().await;
 }

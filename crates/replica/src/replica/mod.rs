@@ -5,7 +5,8 @@
 //! - [`apply`] applies committed commands to the shared state in memory;
 //! - [`persistence`] stores the changes and copies the store for a backup; [`checkpoint`] restores the state;
 //! - [`files`] tells which blobs the state needs, and [`erasure`] which texts and rows are erased;
-//! - [`cluster`] has what only a member of a cluster does, and [`clock`] provides commit times.
+//! - [`cluster`] has what only a member of a cluster does, and [`clock`] provides commit times;
+//! - [`working_level`] keeps a node from working until the level of an old store has risen.
 //!
 //! Invariants:
 //! - every change is a command in the log; nothing else changes the state;
@@ -22,6 +23,7 @@ mod files;
 mod opening;
 mod persistence;
 mod propose;
+mod working_level;
 
 use std::sync::Arc;
 
@@ -52,6 +54,7 @@ pub use persistence::store_copy::StoreCopy;
 pub use persistence::stored_files::StoredFiles;
 pub use propose::commands::CommandTexts;
 pub(crate) use propose::commands::Commands;
+pub use working_level::WorkingLevel;
 
 use crate::{
     Error, Result,

@@ -17,7 +17,8 @@ use uuid::Uuid;
 
 use super::{
     Commands, CurrentCallers, HostClock, LedgerFiles, LogSpace, LongReads, Machine, Membership, Observers,
-    Removal, Replica, Rewriting, Shared, State, StateWriter, StoreClock, StoredFiles, WrittenSegments,
+    Removal, Replica, Rewriting, Shared, State, StateWriter, StoreClock, StoredFiles, WorkingLevel,
+    WrittenSegments,
     checkpoint::{TREE, rebuild_if_needed, survey_if_usable},
     cluster::{growth::adopt_lone_log, inbox::inbox},
     fetch_ledger_files,
@@ -164,7 +165,7 @@ impl Replica {
         let clock = Arc::new(StoreClock::new(options.clock, dir.clock_file()));
         clock.follow(meta.clock_corrections());
         let (observers, caches) = observe(&meta, clock.clone());
-        let callers = CurrentCallers::new(&meta);
+        let (callers, working_level) = (CurrentCallers::new(&meta), WorkingLevel::new(&meta));
         objects.follow(meta.objects(), meta.ledger().log_id());
         let sessions = Shared::new(Sessions::restore(kv.as_ref(), TREE)?);
         let state = State { meta: Shared::new(meta), rows: Shared::new(rows), sessions };
@@ -189,7 +190,7 @@ impl Replica {
             LedgerFiles::new(state.meta.clone(), blobs.clone()),
         )?;
         let hashed_state = state_writer.hashed_state();
-        let observers = callers.observe(observers).telling(&objects);
+        let observers = working_level.observe(callers.observe(observers).telling(&objects));
         let machine =
             Machine::new(state.clone(), release, observers, state_writer, changed.clone(), kept.clone());
         let obtain = peers.as_ref().map(|_| {
@@ -223,8 +224,15 @@ impl Replica {
             peers.attach(inbox(handle.clone(), blobs.clone(), state.clone()));
         }
 
-        let commands =
-            Commands::new(handle, release, clock, blobs.clone(), state.meta.clone(), reserve.clone());
+        let commands = Commands::new(
+            handle,
+            release,
+            clock,
+            blobs.clone(),
+            state.meta.clone(),
+            reserve.clone(),
+            working_level,
+        );
         // The voters may have changed since the log began.
         blobs.set_members(&commands.members());
         let replica = Self {

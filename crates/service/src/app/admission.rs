@@ -129,6 +129,8 @@ impl App {
     }
 
     /// Returns an app with the caller of a route. A node of a cluster catches up before it refuses a token or a certificate.
+    ///
+    /// Every protocol admits its requests here, so this is where they wait for the working level of the store.
     pub(super) async fn admit_to(
         &self,
         route: &'static Route,
@@ -136,6 +138,10 @@ impl App {
         sender: Sender,
         mut callers: Arc<Callers>,
     ) -> Result<Self> {
+        if !self.node().cluster().working_level().is_reached() && !route.is_for_any_level {
+            Box::pin(self.node().cluster().wait_for_working_level()).await?;
+            callers = self.node().access().callers();
+        }
         let mut may_be_new = self.network().is_some() && (token.is_some() || sender.name.is_some());
         // At most twice.
         loop {

@@ -22,7 +22,8 @@ impl App {
         }
         let (app, node) = (self.clone(), self.node());
         let has_expired = blocking(move || Ok(certificates::has_expired(app.shared.tls.get()))).await?;
-        if has_expired || !health.hot || node.cluster().is_removed() || !node.cluster().keeps_up() {
+        let works = node.cluster().working_level().is_reached() && !node.cluster().is_removed();
+        if has_expired || !health.hot || !works || !node.cluster().keeps_up() {
             return Ok(false);
         }
         let freshness = Freshness { max_staleness, ..Freshness::default() };

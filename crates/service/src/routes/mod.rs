@@ -27,6 +27,8 @@ pub struct Route {
     pub answered_by: AnsweredBy,
     /// As what a refusal is recorded in a governed project. `None` if the route returns no rows or files.
     pub action: Option<Action>,
+    /// Whether a caller is admitted while the store is below the level at which a node works (`docs/design/cluster.md#levels`).
+    pub is_for_any_level: bool,
 }
 
 /// What a caller needs for a request.
@@ -162,6 +164,15 @@ mod tests {
         assert_eq!(ours.map(|method| method.path.to_owned()).collect::<BTreeSet<_>>(), defined());
         for part in [METHODS, PAGES, FLIGHT_ACTIONS] {
             assert!(part.is_sorted_by(|one, next| one.path < next.path));
+        }
+    }
+
+    #[test]
+    fn below_the_working_level_only_status_members_and_the_clock_are_admitted() {
+        let routes = METHODS.iter().chain(PAGES).chain(FLIGHT_ACTIONS);
+        for route in routes.filter(|route| route.is_for_any_level) {
+            let is_about_nodes = route.path.starts_with("/lineate.v1.Admin/") || route.path == "/metrics";
+            assert!(is_about_nodes && route.action.is_none(), "{}", route.path);
         }
     }
 

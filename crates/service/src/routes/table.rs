@@ -39,14 +39,14 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Access/Grant", OPERATE_STORE, Leader),
     route("/lineate.v1.Access/List", OPERATE_STORE, Leader),
     route("/lineate.v1.Access/Revoke", OPERATE_STORE, Leader),
-    route("/lineate.v1.Admin/AcceptClock", OPERATE_STORE, Asked),
-    route("/lineate.v1.Admin/ChooseLeader", OPERATE_STORE, Leader),
+    route("/lineate.v1.Admin/AcceptClock", OPERATE_STORE, Asked).at_any_level(),
+    route("/lineate.v1.Admin/ChooseLeader", OPERATE_STORE, Leader).at_any_level(),
     route("/lineate.v1.Admin/CompareStates", OPERATE_STORE, Leader),
-    route("/lineate.v1.Admin/FoundCluster", OPERATE_STORE, Asked),
+    route("/lineate.v1.Admin/FoundCluster", OPERATE_STORE, Asked).at_any_level(),
     route("/lineate.v1.Admin/Health", OPEN, Asked),
-    route("/lineate.v1.Admin/RemoveNode", OPERATE_STORE, Leader),
-    route("/lineate.v1.Admin/ReplaceNode", OPERATE_STORE, Leader),
-    route("/lineate.v1.Admin/Status", READ, Asked),
+    route("/lineate.v1.Admin/RemoveNode", OPERATE_STORE, Leader).at_any_level(),
+    route("/lineate.v1.Admin/ReplaceNode", OPERATE_STORE, Leader).at_any_level(),
+    route("/lineate.v1.Admin/Status", READ, Asked).at_any_level(),
     route("/lineate.v1.Approvals/Approve", WRITE, Leader).or_audit(),
     route("/lineate.v1.Backups/Copy", Rule::Backup, UpToDate),
     route("/lineate.v1.Backups/ListErased", Rule::Backup, Leader),
@@ -142,7 +142,6 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Store/IngestDifferences", WRITE, Leader),
     route("/lineate.v1.Store/LinkDeltaTable", OPERATE, Leader),
     route("/lineate.v1.Store/OpenSession", WRITE, Leader).or_serve().or_audit(),
-    route("/lineate.v1.Store/OpenWriter", WRITE, Leader),
     route("/lineate.v1.Store/PlanIngest", WRITE, Leader),
     route("/lineate.v1.Store/Push", WRITE, Leader),
     route("/lineate.v1.Store/Refresh", WRITE, Leader),
@@ -191,7 +190,7 @@ pub static PAGES: &[Route] = &[
     route("/lineage", READ, Asked),
     route("/lineage.csv", READ, Asked),
     route("/lookup", READ, Asked).reads(Lookup),
-    route("/metrics", Rule::Metrics, Asked),
+    route("/metrics", Rule::Metrics, Asked).at_any_level(),
     route("/node", READ, Asked),
     route("/openapi.json", READ, Asked),
     route("/operations", READ, Asked),
@@ -229,7 +228,15 @@ pub static FLIGHT_ACTIONS: &[Route] = &[
 ];
 
 const fn route(path: &'static str, rule: Rule, answered_by: AnsweredBy) -> Route {
-    Route { path, rule, admits_serve: false, admits_audit: false, answered_by, action: None }
+    Route {
+        path,
+        rule,
+        admits_serve: false,
+        admits_audit: false,
+        answered_by,
+        action: None,
+        is_for_any_level: false,
+    }
 }
 
 impl Route {
@@ -239,6 +246,10 @@ impl Route {
 
     const fn or_audit(self) -> Self {
         Self { admits_audit: true, ..self }
+    }
+
+    const fn at_any_level(self) -> Self {
+        Self { is_for_any_level: true, ..self }
     }
 
     const fn reads(self, action: Action) -> Self {

@@ -7,6 +7,7 @@ use lineate_client::v1::{
     StatusReply,
     status_reply::{Clock, Disk, Log, Member},
 };
+use lineate_server::Level;
 use serde_json::{Value, json};
 
 use super::condition::{Condition, State};
@@ -17,7 +18,7 @@ use crate::output::{
 
 impl Report for StatusReply {
     fn text(&self, page: &mut Page) {
-        if let Some(condition) = Condition::of(&self.members) {
+        if let Some(condition) = condition(self) {
             page.styled(&headline(&condition));
             page.table(&nodes(&self.members));
             for warning in warnings(self.level, &self.members) {
@@ -50,7 +51,7 @@ impl Report for StatusReply {
     }
 
     fn json(&self) -> Value {
-        let condition = Condition::of(&self.members).map(|Condition { state, reason, outlook }| {
+        let condition = condition(self).map(|Condition { state, reason, outlook }| {
             json!({"state": state.as_str(), "reason": reason, "outlook": number::text_or_null(&outlook)})
         });
         let (version, build) = number_and_build(&self.version);
@@ -72,9 +73,6 @@ impl Report for StatusReply {
             "last_backup": self.last_backup_us.filter(|time| *time != 0).map(number::time),
             "certificate_warnings": self.certificate_warnings,
             "memory_warning": number::text_or_null(&self.memory_warning),
-            // For scripts of format 2, as in `init`.
-            "shards": 1,
-            "groups": self.log.iter().map(group_json).collect::<Vec<_>>(),
             "disk": self.disk.as_ref().map(|disk| json!({
                 "available_bytes": disk.available_bytes,
                 "log_bytes": disk.log_bytes,
@@ -99,16 +97,19 @@ impl Report for StatusReply {
     }
 }
 
-/// The log as format 2 describes a Raft group. It is the only one.
-fn group_json(log: &Log) -> Value {
-    json!({
-        "group": 0,
-        "shard": null,
-        "leads": log.leads,
-        "term": log.term,
-        "committed_index": log.committed_index,
-        "applied_index": log.applied_index,
-        "closed": null,
+/// The condition of the cluster; none if the store is not one.
+fn condition(status: &StatusReply) -> Option<Condition> {
+    let condition = Condition::of(&status.members)?;
+    // For a node that is behind, the level may have risen long ago.
+    let is_current = status.members.iter().any(|member| member.is_here && member.entries_behind == 0);
+    let (level, needed) = (Level(status.level), Level::LOWEST_WORKING);
+    if condition.state == State::Stopped || level >= needed || !is_current {
+        return Some(condition);
+    }
+    Some(Condition {
+        state: State::Stopped,
+        reason: format!("its store has level {level}, and needs level {needed}"),
+        outlook: "the level rises when all members answer and are upgraded".to_owned(),
     })
 }
 

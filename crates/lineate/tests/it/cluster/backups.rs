@@ -106,9 +106,6 @@ fn a_backup_has_the_rows_of_the_store_after_a_failover_and_a_recovery() {
     let store = format!("--addr {}", three.cluster.addresses());
     let push = |three: &Three, rows: &str| run(&three.place, &format!("push notes {store}"), rows).json();
     push(&three, &rows("all", 3, 1));
-    // Nodes keep files for the next backup when the new cluster has reached level 3.
-    let has_level = |number| three.status(number)["level"].as_u64() >= Some(3);
-    eventually!(three.cluster.numbers().all(has_level), "{}", three.status(1));
     back_up(&three.place, &store);
     // Any node can make the next backup, plan a load, and fill values.
     three.place.write("none.ndjson", &rows("none", 2, 1));

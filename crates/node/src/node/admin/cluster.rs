@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lineate_replica::{blobs::KeptOutputs, keeps_up, peers::Members, system};
+use lineate_replica::{WorkingLevel, blobs::KeptOutputs, keeps_up, peers::Members, system};
 use lineate_state::command::Command;
 use lineate_types::{BucketRange, PeerId};
 
@@ -45,6 +45,20 @@ impl<'a> ClusterHandle<'a> {
     #[inline]
     pub fn is_removed(self) -> bool {
         self.node.inner.replica.is_removed()
+    }
+
+    /// Whether the store has the lowest level at which a node works. A store without a cluster has it once it is open.
+    #[inline]
+    pub fn working_level(self) -> &'a WorkingLevel {
+        self.node.inner.replica.working_level()
+    }
+
+    /// Waits a few seconds at most until the store has that level.
+    ///
+    /// # Errors
+    /// The level is still too low. The message names the nodes that run an earlier release or do not answer.
+    pub async fn wait_for_working_level(self) -> Result<()> {
+        self.node.inner.replica.wait_for_working_level().await
     }
 
     /// Records which nodes the cluster is to have, and which of them are to vote. Nodes are added and removed at once. A node gets a vote

@@ -130,6 +130,7 @@ impl LookupsHandle<'_> {
     /// # Errors
     /// Returns an error if this node cannot answer as the other one would, or if a segment is damaged.
     pub async fn look_up_part(self, part: LookupPart) -> Result<Vec<Bytes>> {
+        self.node.cluster().working_level().check()?;
         self.node.inner.online.answer(part).await
     }
 

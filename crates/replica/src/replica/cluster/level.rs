@@ -5,31 +5,68 @@
 //! - it proposes the level in the same term, in which no other node can change the members;
 //! - a leader only lets a node in that supports as much as itself (`lineate_server::cluster`).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::join_all;
 use lineate_consensus::GroupStatus;
 use lineate_state::{
     command::Command,
     level::{Level, RaiseLevel},
 };
-use lineate_types::program_version;
-use tokio::time::Instant;
+use lineate_types::{PeerId, program_version};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Error, Result,
-    peers::Peers,
-    replica::{Replica, system},
+    replica::{Replica, WorkingLevel, keeps_up, system},
 };
 
 /// How often a leader asks the others what they support.
 const PAUSE: Duration = Duration::from_secs(2);
-/// How long a request waits for a level, since the nodes of a new cluster may still be starting.
+/// The time between two attempts while requests wait for a level.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a request waits for a level, since a new cluster first elects its leader.
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two attempts of such a request.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long a node may take to say what it supports. It is shorter than [`LEVEL_TIMEOUT`], so that a refusal can name a node that hangs.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The greatest level that each member supports; `None` if it did not answer.
+struct Support(Vec<(PeerId, Option<Level>)>);
+
+impl Support {
+    /// The level of each member, if all have answered.
+    fn of_all(&self) -> Option<BTreeMap<u64, Level>> {
+        self.0.iter().map(|(peer, level)| Some((peer.0, (*level)?))).collect()
+    }
+
+    /// Whether a member has answered that it does not support a level.
+    fn is_outdated(&self, needed: Level) -> bool {
+        self.0.iter().any(|(_, level)| level.is_some_and(|level| level < needed))
+    }
+
+    /// What to do about the members that keep the store from a level. `None` if there are none.
+    fn remedy(&self, needed: Level) -> Option<String> {
+        let remedy = |(peer, level): &(PeerId, Option<Level>)| match (peer.node(), *level) {
+            (_, Some(level)) if level >= needed => None,
+            (node, Some(_)) => Some(format!("upgrade node {node} to release {}", program_version::get())),
+            (node, None) => Some(format!(
+                "node {node} does not answer: start it, or run `lineate cluster remove {node}`, or `lineate cluster replace {node}` if \
+                 it has a new disk"
+            )),
+        };
+        let remedies: Vec<String> = self.0.iter().filter_map(remedy).collect();
+        (!remedies.is_empty()).then(|| remedies.join("; "))
+    }
+}
 
 impl Replica {
+    /// Whether the store has the lowest level at which a node works.
+    #[inline]
+    pub fn working_level(&self) -> &WorkingLevel {
+        &self.commands.working_level
+    }
+
     /// The level of the store, and the greatest one that this node supports.
     fn levels(&self) -> (Level, Level) {
         let meta = self.meta();
@@ -38,44 +75,68 @@ impl Replica {
 
     /// Raises the level as soon as this node leads and all nodes support a greater one. Runs until the store has the greatest level that
     /// this node supports, or the node stops.
-    pub async fn raise_level_when_possible(self, peers: Arc<dyn Peers>, stop: CancellationToken) {
-        loop {
-            let (level, supported) = self.levels();
-            if level >= supported {
-                return;
+    pub async fn raise_level_when_possible(self, stop: CancellationToken) {
+        let raising = async {
+            loop {
+                let (level, supported) = self.levels();
+                if level >= supported {
+                    return;
+                }
+                if let Err(error) = self.raise_level().await {
+                    tracing::debug!(%error, "the level of the store was not raised, will retry");
+                }
+                if self.working_level().is_reached() {
+                    sleep(PAUSE).await;
+                } else {
+                    self.note_remedy().await;
+                    sleep(RETRY_PAUSE).await;
+                }
             }
-            let raised = stop.run_until_cancelled(self.raise_level(Some(peers.as_ref()))).await;
-            if let Some(Err(error)) = raised {
-                tracing::debug!(%error, "the level of the store was not raised, will retry");
-            }
-            if stop.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_none() {
-                return;
-            }
-        }
+        };
+        stop.run_until_cancelled(raising).await;
     }
 
-    /// Makes sure that the store has the level that some definitions need.
+    /// Finds the nodes that keep this one from working. So refusals and probes can name them without asking anyone.
+    async fn note_remedy(&self) {
+        let log = self.commands.status();
+        // For a node that is behind, the level may have risen long ago, and the members may be others.
+        let remedy = match log.leader.is_some() && log.applied_term == log.term && keeps_up(&log) {
+            true => self.ask_for_support().await.remedy(Level::LOWEST_WORKING),
+            false => None,
+        };
+        self.working_level().set_remedy(remedy);
+    }
+
+    /// Waits a few seconds at most until the store has the lowest level at which a node works. Does not wait if that needs an operator.
+    ///
+    /// # Errors
+    /// The level is still too low. The message names the nodes that run an earlier release or do not answer.
+    pub async fn wait_for_working_level(&self) -> Result<()> {
+        let (level, since) = (self.working_level(), Instant::now());
+        while !level.is_reached() && !level.is_held_back() && since.elapsed() < LEVEL_TIMEOUT {
+            self.commands.check_majority()?;
+            let _ = timeout(RETRY_PAUSE, level.reached()).await;
+        }
+        level.check()
+    }
+
+    /// Makes sure that the store has a level that some change needs. During a rolling upgrade, it has that of the previous release.
     ///
     /// # Errors
     /// Some nodes run an earlier release or do not answer; the message names them. Or this node does not lead.
     pub async fn require_level(&self, needed: Level) -> Result<()> {
         let since = Instant::now();
         while self.meta().level() < needed {
-            let raised = self.raise_level(self.peers.as_deref()).await;
+            let raised = self.raise_level().await;
             if self.meta().level() >= needed {
                 break;
             }
-            let (outdated, silent) = self.nodes_without(needed).await;
-            let remedy = if !outdated.is_empty() {
-                format!("upgrade {} to release {} first", outdated.join(", "), program_version::get())
-            } else if since.elapsed() < LEVEL_TIMEOUT {
-                tokio::time::sleep(RETRY_PAUSE).await;
+            let support = self.ask_for_support().await;
+            if !support.is_outdated(needed) && since.elapsed() < LEVEL_TIMEOUT {
+                sleep(RETRY_PAUSE).await;
                 continue;
-            } else if !silent.is_empty() {
-                format!("no answer came from {}; start or remove what is missing", silent.join(", "))
-            } else {
-                return raised.and(Err(Error::NotReady));
-            };
+            }
+            let Some(remedy) = support.remedy(needed) else { return raised.and(Err(Error::NotReady)) };
             return Err(Error::State(lineate_state::Error::Conflict(format!(
                 "nothing was applied: this change needs level {needed} of the store, which all nodes must support; {remedy}"
             ))));
@@ -83,44 +144,33 @@ impl Replica {
         Ok(())
     }
 
-    /// Names the nodes that do not support a level, and those that do not answer.
-    async fn nodes_without(&self, level: Level) -> (Vec<String>, Vec<String>) {
-        let (mut outdated, mut silent) = (Vec::new(), Vec::new());
-        let Some(peers) = &self.peers else { return (outdated, silent) };
-        let here = self.commands.status().peer;
-        for peer in self.commands.members().all() {
-            let title = format!("node {}", peer.node());
-            let supported = match peer.0 == here {
-                true => Ok(self.levels().1),
-                false => peers.view_of(peer).await.map(|view| view.supported_level),
-            };
-            match supported {
-                Ok(supported) if supported >= level => {}
-                Ok(_) => outdated.push(title),
-                Err(_) => silent.push(title),
+    /// Asks all members at once what they support.
+    async fn ask_for_support(&self) -> Support {
+        let (here, (_, supported)) = (self.commands.status().peer, self.levels());
+        let ask = |peer: PeerId| {
+            let asking = self.peers.as_ref().filter(|_| peer.0 != here).map(|peers| peers.view_of(peer));
+            async move {
+                let Some(asking) = asking else { return (peer, Some(supported)) };
+                let view = timeout(ANSWER_TIMEOUT, asking).await.ok().and_then(Result::ok);
+                (peer, view.map(|view| view.supported_level))
             }
-        }
-        (outdated, silent)
+        };
+        let answers: Vec<_> = self.commands.members().all().into_iter().map(ask).collect();
+        Support(join_all(answers).await)
     }
 
-    /// Raises the level, if this node leads and all nodes support a greater one. `peers` are the other nodes of a cluster.
+    /// Raises the level, if this node leads and all nodes say that they support a greater one.
     ///
     /// # Errors
-    /// A node does not answer, or the command cannot be replicated.
-    pub async fn raise_level(&self, peers: Option<&dyn Peers>) -> Result<()> {
-        let GroupStatus { leads, term, applied_term, peer: here, .. } = self.commands.status();
-        if !leads || applied_term != term {
+    /// The command cannot be replicated.
+    pub async fn raise_level(&self) -> Result<()> {
+        let GroupStatus { leads, term, applied_term, .. } = self.commands.status();
+        // Without a cluster the members are known. Its first read can be answered before the status shows what was applied.
+        if !leads || (self.peers.is_some() && applied_term != term) {
             return Ok(());
         }
-        let (level, supported) = self.levels();
-        let mut nodes = BTreeMap::new();
-        for node in self.commands.members().all() {
-            let supports = match peers {
-                Some(peers) if node.0 != here => peers.view_of(node).await?.supported_level,
-                _ => supported,
-            };
-            nodes.insert(node.0, supports);
-        }
+        let Some(nodes) = self.ask_for_support().await.of_all() else { return Ok(()) };
+        let (level, _) = self.levels();
         let Some(raise) = RaiseLevel::above(level, program_version::get(), nodes) else { return Ok(()) };
         tracing::info!(level = raise.level.0, "all nodes support a greater level of the store; using it");
         self.commands.propose_in(term, &system(), Command::RaiseLevel(raise)).await

@@ -29,7 +29,7 @@ use crate::{
     blobs::{Blobs, DiskReserve, ErasableTexts, NewTexts},
     peers::Members,
     replica::{
-        Shared,
+        Shared, WorkingLevel,
         clock::StoreClock,
         files::named_blobs::{files_placed_by, places_of, space_for},
     },
@@ -56,6 +56,7 @@ pub struct Commands {
     pub(crate) agents: Agents,
     meta: Shared<Meta>,
     reserve: DiskReserve,
+    pub(crate) working_level: WorkingLevel,
 }
 
 /// Erasable texts of a command, and the agent that proposes it.
@@ -98,9 +99,10 @@ impl Commands {
         blobs: Blobs,
         meta: Shared<Meta>,
         reserve: DiskReserve,
+        working_level: WorkingLevel,
     ) -> Self {
         let (texts, agents) = (ErasableTexts::new(blobs.clone()), Agents::default());
-        Self { consensus, release, clock, blobs, texts, agents, meta, reserve }
+        Self { consensus, release, clock, blobs, texts, agents, meta, reserve, working_level }
     }
 
     /// Proposes a command and waits until it is applied.
@@ -125,7 +127,7 @@ impl Commands {
     pub async fn propose_in(&self, term: u64, principal: &Principal, command: Command) -> Result<()> {
         let agent = self.agent(principal).await?;
         let request = Request { agent, position: None, command, texts: None, erasures: None };
-        answered(self.submit(Some(term), codec::encode(&request).into(), None)?).await.map(drop)
+        answered(self.submit(Some(term), self.encode(&request)?, None)?).await.map(drop)
     }
 
     /// As [`Self::propose`], by an agent that is known, with a blob of the texts that the command commits to. The command names
@@ -205,12 +207,18 @@ impl Commands {
         self.agents.forget(erased);
     }
 
+    /// Encodes a request, unless the level of the store is too low for it.
+    fn encode(&self, request: &Request) -> Result<Bytes> {
+        self.working_level.check_command(&request.command)?;
+        Ok(codec::encode(request).into())
+    }
+
     /// Proposes a request that names the blobs of some leases.
     async fn send(&self, request: Request, leases: Vec<Lease>) -> Result<Answered> {
         if !request.command.may_use_disk_reserve() {
             self.check_space()?;
         }
-        let command = codec::encode(&request).into();
+        let command = self.encode(&request)?;
         if leases.is_empty() {
             return answered(self.submit(None, command, None)?).await;
         }
@@ -278,7 +286,7 @@ impl Commands {
         command: Bytes,
         write: PreparedWrite,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
-        Ok(answered(self.submit(None, command, Some(Box::new(write)))?))
+        Ok(answered(self.submit_prepared(None, command, Box::new(write))?))
     }
 
     /// Like [`Self::submit_write`], but only if this node leads in a term.
@@ -291,7 +299,7 @@ impl Commands {
         command: Bytes,
         write: PreparedWrite,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
-        Ok(answered(self.submit(Some(term), command, Some(Box::new(write)))?))
+        Ok(answered(self.submit_prepared(Some(term), command, Box::new(write))?))
     }
 
     /// Like [`Self::submit_write`], for the write of a source.
@@ -303,7 +311,13 @@ impl Commands {
         command: Bytes,
         step: PreparedStep,
     ) -> Result<impl Future<Output = Result<Answered>> + Send + use<>> {
-        Ok(answered(self.submit(None, command, Some(Box::new(step)))?))
+        Ok(answered(self.submit_prepared(None, command, Box::new(step))?))
+    }
+
+    /// Queues rows that were prepared here, unless the level of the store is too low for them.
+    fn submit_prepared(&self, term: Option<u64>, command: Bytes, prepared: Local) -> Result<PendingCommand> {
+        self.working_level.check()?;
+        self.submit(term, command, Some(prepared))
     }
 
     /// Queues a command; with a term, for that term only.
