@@ -92,7 +92,6 @@ nav:
           - reference/platforms.md
           - reference/damage.md
           - reference/revisions.md
-          - reference/compatibility.md
       - gRPC: files/proto/contents.md
       - glossary.md
       - files/CHANGELOG.md
