@@ -55,7 +55,9 @@ def markdown(source: Path) -> str:
     if source.suffix == ".md":
         if any(source.is_relative_to(part) for part in BOOK):
             return f"---\nsearch: {{exclude: true}}\n---\n{source.read_text()}"
-        boost = {DOCS: 2, DOCS / "reference": 0.5}.get(source.parent, 0.1)
+        boost = 0.1
+        if source.is_relative_to(DOCS):
+            boost = 0.5 if source.parent == DOCS / "reference" else 2
         return f"---\nsearch: {{boost: {boost}}}\n---\n{source.read_text()}"
     head = f"---\nsearch: {{exclude: true}}\n---\n# {source.relative_to(ROOT)}\n\n"
     if source.is_dir():

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from program import DEADLINE_S, ROOT, binary, clustered, copied, environment, free_port
 
+DOCS = ROOT / "docs"
 TESTED = re.compile(r"^<!-- tested(?: after (\S+))? -->$", re.M)
 BLOCK = re.compile(
     r"^(?:<!-- (?P<mark>not run|output not shown) -->\n+)?"
@@ -77,7 +78,15 @@ class Step:
 
 def pages() -> list[Path]:
     """The pages whose examples are run."""
-    return [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))] if TESTED.search(page.read_text())]
+    candidates = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
+    return [page for page in candidates if TESTED.search(page.read_text())]
+
+
+def name(page: Path) -> str:
+    """The name of a page's test and of its directory. Two folders can have a page with the same file name."""
+    if not page.is_relative_to(DOCS):
+        return page.stem
+    return "-".join(page.relative_to(DOCS).with_suffix("").parts)
 
 
 def steps(page: str) -> list[Step]:
@@ -227,11 +236,13 @@ class Reader:
     def follow(self, page: Path) -> str:
         """Returns the page with the real output in the place of any that differs."""
         if page not in self.followed:
-            text, directory = page.read_text(), self.directory / page.stem
+            text, directory = page.read_text(), self.directory / name(page)
             shutil.rmtree(directory, ignore_errors=True)
             if earlier := TESTED.search(text)[1]:
-                self.follow(page.parent / earlier)
-                copied(self.directory / Path(earlier).stem, directory)
+                # Without `..` in its path, the earlier page is followed only once, from whichever folder.
+                earlier_page = (page.parent / earlier).resolve()
+                self.follow(earlier_page)
+                copied(self.directory / name(earlier_page), directory)
             directory.mkdir(exist_ok=True)
             with Terminal(directory, self.programs) as terminal:
                 results = [(step, terminal.run(step)) for step in steps(text)]
@@ -243,18 +254,18 @@ class Reader:
         return self.followed[page]
 
 
-def update(names: list[str]) -> int:
+def update(paths: list[str]) -> int:
     """Writes the real output into some pages, or into all. Returns 1 if an example fails."""
     code = 0
     with tempfile.TemporaryDirectory() as directory:
         reader = Reader(Path(directory))
-        for page in [Path(name).resolve() for name in names] or pages():
+        for page in [Path(path).resolve() for path in paths] or pages():
             try:
                 if (text := reader.follow(page)) != page.read_text():
                     page.write_text(text)
-                    print(f"updated {page.name}")
+                    print(f"updated {name(page)}")
             except AssertionError as failure:
-                print(f"{page.name}: {failure}")
+                print(f"{name(page)}: {failure}")
                 code = 1
     return code
 

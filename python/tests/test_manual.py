@@ -16,7 +16,9 @@ from program import ROOT, binary
 
 LONG_PAGES = {"cluster", "erasing", "mlflow"}
 # `test_recipes` runs that page.
-PAGES = [page for page in manual.pages() if page.stem != "recipes"]
+PAGES = [page for page in manual.pages() if manual.name(page) != "recipes"]
+# These folders describe the product, and have no steps that a reader follows.
+FOLDERS_WITHOUT_STEPS = {"design", "formats", "reference"}
 
 
 @pytest.fixture(scope="module")
@@ -26,8 +28,8 @@ def reader(tmp_path_factory):
 
 @pytest.mark.parametrize(
     "page",
-    [pytest.param(page, marks=pytest.mark.long) if page.stem in LONG_PAGES else page for page in PAGES],
-    ids=lambda page: page.stem,
+    [pytest.param(page, marks=pytest.mark.long) if manual.name(page) in LONG_PAGES else page for page in PAGES],
+    ids=manual.name,
 )
 def test_examples_print_what_their_page_shows(reader, page, tmp_path):
     if page == ROOT / "README.md" and (first_build := os.environ.get("LINEATE_FIRST_BUILD")):
@@ -38,6 +40,30 @@ def test_examples_print_what_their_page_shows(reader, page, tmp_path):
     shown, printed = page.read_text().splitlines(), reader.follow(page).splitlines()
     difference = "\n".join(difflib.unified_diff(shown, printed, "shown", "printed", lineterm=""))
     assert not difference, f"{difference}\nif that is right, run `python python/tests/manual.py {page}`"
+
+
+def test_every_page_that_is_marked_as_tested_is_run():
+    # This search is wider than that of `manual.pages`, so it finds a mistyped mark and a page in an unforeseen place.
+    search = ["git", "grep", "--untracked", "-ilE", "^ *<!-- *tested", "--", "*.md"]
+    marked = {ROOT / path for path in subprocess.check_output(search, cwd=ROOT, text=True).splitlines()}
+    assert marked == set(manual.pages())
+    names = [manual.name(page) for page in marked]
+    assert len(set(names)) == len(names), "two pages would share a directory"
+    assert set(names) >= LONG_PAGES
+
+
+def test_a_guide_in_a_folder_cannot_lose_its_mark():
+    guides = [page for page in manual.DOCS.glob("*/**/*.md") if FOLDERS_WITHOUT_STEPS.isdisjoint(page.parts[-2:])]
+    unmarked = [page for page in guides if manual.steps(page.read_text()) and page not in manual.pages()]
+    assert unmarked == [], "put <!-- tested --> below the title, or <!-- not run --> before each example"
+
+
+def test_a_page_continues_after_one_in_another_folder(reader, tmp_path):
+    (tmp_path / "first.md").write_text("<!-- tested -->\n```console\n$ echo kept > note\n```\n")
+    (tmp_path / "folder").mkdir()
+    text = "<!-- tested after ../first.md -->\n```console\n$ cat note\n{}```\n"
+    (tmp_path / "folder/second.md").write_text(text.format(""))
+    assert reader.follow(tmp_path / "folder/second.md") == text.format("kept\n")
 
 
 @pytest.mark.parametrize(
@@ -87,7 +113,7 @@ def as_json(text: str):
 def test_the_yaml_of_the_manual_and_the_examples_fits_the_schema(place, kind, implied):
     schema = validator(place, kind)
     texts = [path.read_text() for path in [*ROOT.glob("examples/*/*.yaml"), *ROOT.glob("cluster/*node*.yaml")]]
-    for page in [*ROOT.glob("docs/*.md"), *ROOT.glob("docs/reference/*.md")]:
+    for page in manual.DOCS.rglob("*.md"):
         texts += [block["body"] for block in manual.BLOCK.finditer(page.read_text()) if block["language"] == "yaml"]
     files = [file for file in map(as_json, texts) if isinstance(file, dict)]
     files = [file for file in files if file.keys() & schema.schema["properties"].keys()]
