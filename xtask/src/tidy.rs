@@ -6,6 +6,7 @@
 mod determinism;
 mod docs;
 mod manifests;
+mod manual;
 mod rooms;
 mod rust;
 mod skips;
@@ -98,6 +99,8 @@ pub const RULES: &[Rule] = &[
         asks: "links in Markdown, and pages that source files name, lead to a file and a heading",
         check: docs::links,
     },
+    Rule { name: "pages", asks: "docs/README.md lists every page of the manual", check: manual::listed },
+    Rule { name: "limits", asks: "the page of a topic has at most five limits", check: manual::limits },
     Rule { name: "skips", asks: "every skip has an id, listed in docs/testing.md", check: skips::check },
 ];
 

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::Finding;
 use crate::tree::{TextFile, Tree};
 
-/// The tests in this file name pages that do not exist.
-const EXEMPT: &str = "xtask/src/tidy/docs.rs";
+/// The tests in these files name pages that do not exist.
+const EXEMPT: &[&str] = &["xtask/src/tidy/docs.rs", "xtask/src/tidy/manual.rs"];
 
 pub(super) fn links(tree: &Tree) -> Vec<Finding> {
     let mut found = Vec::new();
-    for file in tree.texts.iter().filter(|file| file.path != EXEMPT) {
+    for file in tree.texts.iter().filter(|file| !EXEMPT.contains(&file.path.as_str())) {
         // A link is relative to its page, and a path in a source file to the root.
         let is_page = file.path.ends_with(".md");
         let from = if is_page { file.path.as_str() } else { "" };
@@ -38,7 +38,7 @@ fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
 }
 
 /// The relative targets of inline links: what stands between `](` and `)`.
-fn link_targets(line: &str) -> Vec<&str> {
+pub(super) fn link_targets(line: &str) -> Vec<&str> {
     let targets = line.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
     targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:")).collect()
 }
@@ -88,7 +88,7 @@ fn slug(title: &str) -> String {
 }
 
 /// The path a relative target means; none if it leaves the checkout.
-fn resolve(directory: &str, target: &str) -> Option<String> {
+pub(super) fn resolve(directory: &str, target: &str) -> Option<String> {
     let mut parts: Vec<&str> = directory.split('/').filter(|part| !part.is_empty()).collect();
     for part in target.split('/') {
         match part {
