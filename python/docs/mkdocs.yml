@@ -33,7 +33,7 @@ nav:
   - Change and remove data: [backfill.md, undo.md, removing-data.md]
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
   - Train and serve: [targets.md, leaks.md, spark.md, other-languages.md]
-  - Monitor: [rules.md, checks.md, promotion-gates.md, console.md]
+  - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [lineage.md, explain.md, proofs.md, evidence.md, audit-log.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
   - Operate: [configuration.md, access.md, sharing.md, sign-in.md, cluster.md, kubernetes.md, object-stores.md, backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
@@ -68,7 +68,6 @@ nav:
           - reference/serving.md
           - reference/monitoring.md
           - reference/rules.md
-          - reference/gates.md
           - reference/console.md
       - Audits:
           - reference/lineage.md
