@@ -34,7 +34,7 @@ nav:
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
   - Train and serve: [targets.md, leaks.md, spark.md, other-languages.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
-  - Audit: [lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
+  - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
   - Operate: [configuration.md, access.md, sharing.md, sign-in.md, cluster.md, kubernetes.md, object-stores.md, backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
   - Reference:
@@ -70,7 +70,6 @@ nav:
           - reference/rules.md
           - reference/console.md
       - Audits:
-          - reference/lineage.md
           - reference/explain.md
           - reference/erasure.md
       - Integrations:
