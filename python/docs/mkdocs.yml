@@ -35,7 +35,7 @@ nav:
   - Train and serve: [targets.md, leaks.md, spark.md, other-languages.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
-  - Integrate: [sql.md, json-api.md, resp.md, delta.md, mlflow.md, openlineage.md, tools.md]
+  - Integrate: [sql.md, json-api.md, resp.md, delta.md, integrate/tools.md]
   - Operate: [configuration.md, access.md, sharing.md, sign-in.md, cluster.md, kubernetes.md, object-stores.md, backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
   - Reference:
       - reference/commands.md

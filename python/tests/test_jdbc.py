@@ -16,7 +16,8 @@ from program import DEADLINE_S, ROOT, Lineate, clustered, serving
 
 pytestmark = pytest.mark.long
 
-OPTIONS = re.search(r"jdbc:arrow-flight-sql://127.0.0.1:7401(\?\w+=\w+)", (ROOT / "docs/tools.md").read_text())[1]
+PAGE = (ROOT / "docs/integrate/tools.md").read_text()
+OPTIONS = re.search(r"jdbc:arrow-flight-sql://127.0.0.1:7401(\?\w+=\w+)", PAGE)[1]
 FEATURES = {"day": "date", "wait": "duration", "price": "decimal(12,2)", "small": "int32", "large": "uint64"}
 DEFINITIONS = {
     "project": "trips",
