@@ -20,7 +20,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
 RunStatement = Callable[[str], list[Row]]
 
-DELTA = "io.delta:delta-spark_4.2_2.13:4.4.1"
+DELTA = "io.delta:delta-spark_4.3_2.13:4.5.0"
 SHARDS = 2
 
 
