@@ -37,6 +37,7 @@ pub mod program_version;
 mod revision;
 mod run_ref;
 mod split;
+pub mod sql_tokens;
 mod time;
 pub mod watch;
 mod window_bounds;

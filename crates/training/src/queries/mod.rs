@@ -8,7 +8,6 @@
 //! event, with the metrics, outputs or model files that it names.
 
 mod query;
-mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 

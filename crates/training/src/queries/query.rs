@@ -8,9 +8,10 @@ use arrow::{
     compute::kernels::cast_utils::{Parser, string_to_timestamp_nanos},
     datatypes::Date32Type,
 };
-use lineate_types::{EntityKey, KeyType, KeyValue, TimestampUs};
-
-use super::tokens::{Backslash, Token, Tokens};
+use lineate_types::{
+    EntityKey, KeyType, KeyValue, TimestampUs,
+    sql_tokens::{Backslash, Token, Tokens},
+};
 
 /// The words with which a statement begins.
 const STATEMENTS: &str = "alter begin call copy create declare delete explain from insert merge replace select set table unload update use values with";

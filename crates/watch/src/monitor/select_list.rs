@@ -2,6 +2,8 @@
 //!
 //! This crate has no SQL parser. Only items of the outermost select list are removed, and whatever is not understood stays.
 
+use lineate_types::sql_tokens::{Backslash, Token, Tokens};
+
 /// With these, an item of the select list can change the rows.
 const COMBINING: [&str; 4] = ["distinct", "union", "except", "intersect"];
 /// With `GROUP BY ALL`, an item that begins with one of these is known not to be a key.
@@ -9,23 +11,14 @@ const AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
 /// The words in lower case, the quoted texts and the other characters, without spaces and comments.
 pub(super) fn tokens(sql: &str) -> Vec<String> {
-    let is_word = |character: char| character.is_alphanumeric() || character == '_';
-    let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
-    while let Some(first) = rest.chars().next() {
-        let end = match first {
-            '\'' | '"' => rest.match_indices(first).nth(1).map(|(end, _)| end + 1),
-            _ if rest.starts_with("--") => rest.find('\n'),
-            _ if rest.starts_with("/*") => rest.find("*/").map(|end| end + 2),
-            _ if is_word(first) => rest.find(|next: char| !is_word(next)),
-            _ => Some(first.len_utf8()),
-        };
-        let (token, after) = rest.split_at(end.unwrap_or(rest.len()));
-        if !token.starts_with("--") && !token.starts_with("/*") {
-            tokens.push(if is_word(first) { token.to_lowercase() } else { token.to_owned() });
-        }
-        rest = after.trim_start();
-    }
-    tokens
+    let text = |token| match token {
+        Token::Word(word) | Token::Number(word) => Some(word.to_lowercase()),
+        Token::Text(text) => Some(format!("'{text}'")),
+        Token::Quoted(name) => Some(format!("\"{name}\"")),
+        Token::Symbol(symbol) => Some(symbol.to_string()),
+        Token::Comment(_) => None,
+    };
+    Tokens::new(sql, Backslash::Ordinary).filter_map(text).collect()
 }
 
 /// The tokens of a query without the result columns that have certain names, unless a later clause may refer to them.

@@ -4,7 +4,7 @@
 
 /// A token. Quotes and comment marks are not part of its text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token<'a> {
+pub enum Token<'a> {
     /// A keyword or a name.
     Word(&'a str),
     /// A number, without its sign.
@@ -13,26 +13,31 @@ pub(super) enum Token<'a> {
     Text(String),
     /// Text in double quotes: a name in standard SQL, and a string in some dialects.
     Quoted(String),
+    /// A comment of either kind.
     Comment(&'a str),
+    /// Any other character.
     Symbol(char),
 }
 
 /// What a backslash in a string means. Dialects differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Backslash {
+pub enum Backslash {
+    /// It stands for itself.
     Ordinary,
+    /// It escapes the next character.
     Escape,
 }
 
 /// The tokens of a text.
 #[derive(Debug, Clone)]
-pub(super) struct Tokens<'a> {
+pub struct Tokens<'a> {
     rest: &'a str,
     backslash: Backslash,
 }
 
 impl<'a> Tokens<'a> {
-    pub(super) fn new(text: &'a str, backslash: Backslash) -> Self {
+    /// Begins at the start of a text.
+    pub fn new(text: &'a str, backslash: Backslash) -> Self {
         Self { rest: text, backslash }
     }
 
