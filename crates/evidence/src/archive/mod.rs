@@ -9,9 +9,9 @@
 
 mod zip;
 
-use std::io::{self, Write};
-
 use base64::{Engine, engine::general_purpose::STANDARD};
+
+pub use self::zip::zipped;
 
 /// A file of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,14 +65,6 @@ pub fn complete(files: Vec<File>) -> Vec<File> {
     all
 }
 
-/// Writes an archive with these files.
-///
-/// # Errors
-/// The output cannot be written, or the files take more than 4 GiB.
-pub fn write(files: &[File], output: &mut impl Write) -> io::Result<()> {
-    zip::write(files.iter(), output)
-}
-
 /// The page with the evidence and any explanation inside, so that it is complete as one file.
 fn page(evidence: &[u8], files: &[File]) -> String {
     let [explanation, salt] = [EXPLANATION, EXPLANATION_SALT].map(|name| {
@@ -119,9 +111,7 @@ mod tests {
     fn equal_evidence_makes_equal_archives() {
         let archive = || {
             let files = complete(vec![File { name: EVIDENCE.to_owned(), content: vec![1, 2, 3] }]);
-            let mut bytes = Vec::new();
-            write(&files, &mut bytes).expect("writes");
-            bytes
+            zipped(&files).expect("fits")
         };
         assert_eq!(archive(), archive());
     }

@@ -153,6 +153,27 @@ mod tests {
         assert!(matches!(keys.sign(&[0; 32], b"text"), Ok(None)));
     }
 
+    /// The expected values are from Python's `cryptography`.
+    #[test]
+    fn both_versions_of_pkcs8_give_the_standard_signature() {
+        let public = "ea4a6c63e29c520abef5507b132ec5f9954776aebebe7b92421eea691446d22c";
+        let signature = "3c130cb3700142a3b36f924c951d0af0d6287af64288cb7c476e380154c04243\
+                         0c214f71f8b0ad8dd15a94ac860a6769b28335c217a5bf0a4751d6d88ee00804";
+        // The second version ends with the public key.
+        let der = hex::decode(format!("3051020101300506032b657004220420{}812100{public}", "07".repeat(32)));
+        let second = STANDARD.encode(der.expect("is hexadecimal"));
+        let second = format!("-----BEGIN PRIVATE KEY-----\n{second}\n-----END PRIVATE KEY-----\n");
+        let directory = tempfile::tempdir().expect("a directory");
+        for text in [pem::private(&[7; 32]), second] {
+            let path = directory.path().join("key.pem");
+            fs::write(&path, text).expect("writes");
+            let keys = SigningKeys::read(&[path], None).expect("reads");
+            let own = keys.first().expect("has a key");
+            let signed = keys.sign(&own, b"text").expect("signs").expect("has the key");
+            assert_eq!([hex::encode(own), hex::encode(signed)], [public, signature]);
+        }
+    }
+
     #[test]
     fn a_program_signs_for_a_public_key() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -1,6 +1,6 @@
 //! `lineate evidence`.
 
-use std::path::PathBuf;
+use std::{io::Write, path::PathBuf};
 
 use clap::Args;
 use lineate_client::Client;
@@ -54,7 +54,7 @@ pub(crate) async fn run(
         completed(client.folded_evidence(&node, without_texts, |progress| bar.show(&progress)).await?)
     };
     let removed_at_us = client.show_node(&node).await?.removed_at_us;
-    let bytes = file.write(|archive| archive::write(&files, archive))?;
+    let bytes = file.write(|part| part.write_all(&archive::zipped(&files)?))?;
     output.report(&Written { node, path, bytes, is_signed: is_signed(&files), removed_at_us })?;
     Ok(Outcome::Done)
 }

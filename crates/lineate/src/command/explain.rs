@@ -1,6 +1,6 @@
 //! `lineate explain`.
 
-use std::path::PathBuf;
+use std::{io::Write, path::PathBuf};
 
 use clap::Args;
 use lineate_client::Client;
@@ -82,12 +82,11 @@ pub(crate) async fn run(
     let file = OutputFile::new(path.clone(), force);
     file.check_place(None)?;
     let mut bar = Bar::saying("explaining");
-    let files = client
-        .folded_explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress))
-        .await?;
+    let files =
+        client.explanation_archive(&prediction, model.as_deref(), |progress| bar.show(&progress)).await?;
     drop(bar);
     let files = archive::complete(files.into_iter().map(|(name, content)| File { name, content }).collect());
-    let bytes = file.write(|archive| archive::write(&files, archive))?;
+    let bytes = file.write(|part| part.write_all(&archive::zipped(&files)?))?;
     output.report(&Written { prediction, path, bytes, is_signed: evidence::is_signed(&files) })?;
     Ok(Outcome::Done)
 }

@@ -90,8 +90,7 @@ impl Pieces {
 }
 
 fn zip(name: &'static str, files: &[File]) -> Result<Zip> {
-    let mut content = Vec::new();
-    archive::write(files, &mut content).map_err(|cause| NodeError::Internal(cause.to_string()))?;
+    let content = archive::zipped(files).map_err(|cause| NodeError::Internal(cause.to_string()))?;
     Ok(Zip { name, content })
 }
 
