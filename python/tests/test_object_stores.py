@@ -6,6 +6,7 @@ import email.utils
 import hashlib
 import hmac
 import json
+import os
 import random
 import re
 import shutil
@@ -150,7 +151,9 @@ def load(place: Lineate, client: Lineate) -> None:
 def served(place: Lineate, bucket: Bucket) -> Iterator[Server]:
     """A server that moves files at once and logs much, with a file that is large enough."""
     settings = place.write("lineate.yaml", SETTINGS)
-    with serving(place.directory, LINEATE_CONFIG=str(settings), **bucket.settings) as server:
+    # A bucket without TLS must work on a machine without authorities.
+    no_authorities = {"SSL_CERT_FILE": os.devnull, "SSL_CERT_DIR": os.devnull}
+    with serving(place.directory, LINEATE_CONFIG=str(settings), **no_authorities, **bucket.settings) as server:
         load(place, server.client)
         yield server
     files = [path for path in place.directory.rglob("*") if path.is_file()]

@@ -2,9 +2,17 @@
 
 use std::time::Duration;
 
-use reqwest::{Client, RequestBuilder, StatusCode, header::ACCEPT, redirect::Policy};
+use lineate_tls::system_authorities;
+use reqwest::{
+    Certificate, Client, RequestBuilder, StatusCode,
+    header::{ACCEPT, CONTENT_TYPE},
+    redirect::Policy,
+};
 use serde::Deserialize;
-use url::{Url, form_urlencoded::byte_serialize};
+use url::{
+    Url,
+    form_urlencoded::{Serializer, byte_serialize},
+};
 
 use crate::{
     jwt::Claims,
@@ -57,13 +65,14 @@ pub(crate) struct ClientCredentials {
 impl Fetcher {
     pub(crate) fn new(issuer: &str, url: &Url) -> Result<Self, String> {
         let has_tls = url.scheme() == "https";
+        let authorities = if has_tls { system_authorities() } else { Vec::new() };
         // Requests are rare, and come from several runtimes, so no connection is kept.
         let builder = Client::builder()
             .redirect(Policy::none())
             .timeout(TIMEOUT)
             .user_agent("lineate")
             .pool_max_idle_per_host(0)
-            .tls_built_in_root_certs(has_tls);
+            .tls_certs_only(authorities.iter().flat_map(|der| Certificate::from_der(der)));
         // A proxy would take plain text off this machine.
         let builder = if is_loopback(url) { builder.no_proxy() } else { builder };
         let client = builder.build().map_err(|cause| cause.to_string())?;
@@ -122,14 +131,14 @@ impl Fetcher {
         form: &[(&str, &str)],
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let request = self.client.post(address.clone()).header(ACCEPT, "application/json");
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let request = if endpoints.wants_secret_in_form {
-            let mut fields =
-                vec![("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
-            fields.extend_from_slice(form);
-            request.form(&fields)
+            let own = [("client_id", client.id.as_str()), ("client_secret", client.secret.as_str())];
+            request.body(form_body(&[own.as_slice(), form].concat()))
         } else {
             let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
-            request.basic_auth(encoded(&client.id), Some(encoded(&client.secret))).form(form)
+            let request = request.basic_auth(encoded(&client.id), Some(encoded(&client.secret)));
+            request.body(form_body(form))
         };
         send(request).await.map_err(|why| format!("{address} {why}"))
     }
@@ -138,6 +147,10 @@ impl Fetcher {
     fn endpoint(&self, text: &str) -> Option<Url> {
         Url::parse(text).ok().filter(|url| is_protected(url) && (url.scheme() == "https") == self.has_tls)
     }
+}
+
+fn form_body(fields: &[(&str, &str)]) -> String {
+    Serializer::new(String::new()).extend_pairs(fields).finish()
 }
 
 async fn document(request: RequestBuilder) -> Result<Vec<u8>, String> {

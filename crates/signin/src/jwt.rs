@@ -1,15 +1,6 @@
-//! Checks the signature and the registered claims of a JWT, with `jsonwebtoken` on `ring`.
+//! Checks the signature and the registered claims of a JWT.
 
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
-};
-use jsonwebtoken::{
-    Algorithm, DecodingKey, DecodingKeyKind, Validation,
-    crypto::{CryptoProvider, JwtVerifier, KeyUtils},
-    dangerous::insecure_decode,
-    errors::ErrorKind,
-    signature::{self, Verifier},
-};
+use jsonwebtoken::{Algorithm, Validation, dangerous::insecure_decode, errors::ErrorKind};
 use serde_json::{Map, Value};
 
 use crate::{Refusal, key_set::KeySet, shown};
@@ -27,25 +18,6 @@ pub(crate) struct Unverified<'a> {
     algorithm: Algorithm,
     key_id: Option<String>,
     claims: Claims,
-}
-
-struct RingVerifier {
-    algorithm: Algorithm,
-    key: DecodingKey,
-}
-
-static RING: CryptoProvider = CryptoProvider {
-    signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
-    key_utils: KeyUtils::new_unimplemented(),
-};
-
-/// Gives `jsonwebtoken` its cryptography, unless the program that embeds this crate has chosen one.
-pub(crate) fn install_cryptography() {
-    if CryptoProvider::try_get_default().is_none() {
-        // It fails only if another thread was faster.
-        let _ = RING.install_default();
-    }
 }
 
 impl<'a> Unverified<'a> {
@@ -121,25 +93,4 @@ fn explain(kind: &ErrorKind, issuer: &str, audience: &str) -> Refusal {
         }
         _ => "the token is not a valid JWT".to_owned(),
     })
-}
-
-impl Verifier<Vec<u8>> for RingVerifier {
-    fn verify(&self, message: &[u8], signed: &Vec<u8>) -> Result<(), signature::Error> {
-        let verified = match (self.algorithm, self.key.kind()) {
-            (Algorithm::RS256, DecodingKeyKind::RsaModulusExponent { n, e }) => {
-                RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signed)
-            }
-            (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => {
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signed)
-            }
-            _ => Err(aws_lc_rs::error::Unspecified),
-        };
-        verified.map_err(|_| signature::Error::new())
-    }
-}
-
-impl JwtVerifier for RingVerifier {
-    fn algorithm(&self) -> Algorithm {
-        self.algorithm
-    }
 }

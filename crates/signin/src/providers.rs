@@ -9,7 +9,7 @@ use crate::{
     Console, Identity, ProviderOptions, Refusal, SESSION_PREFIX,
     cache::Cache,
     fetch::Fetcher,
-    jwt::{self, Unverified},
+    jwt::Unverified,
     key_set::Validity,
     keys::{Keys, Source},
     options::base_url,
@@ -33,7 +33,6 @@ impl Providers {
     /// # Errors
     /// A setting is invalid, or a file cannot be used. The error names the provider and the setting.
     pub fn new(options: Vec<ProviderOptions>) -> Result<Self, String> {
-        jwt::install_cryptography();
         let mut all = Self {
             providers: Vec::new(),
             consoles: Vec::new(),

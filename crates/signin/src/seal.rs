@@ -1,5 +1,7 @@
 //! Values that a browser carries from one node to another, and can neither read nor change.
 
+use std::sync::Arc;
+
 use aws_lc_rs::{
     aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     rand::{SecureRandom, SystemRandom},
@@ -11,15 +13,14 @@ use crate::Refusal;
 
 /// A key for one kind of value. A sealed value is a random nonce and its JSON in ChaCha20-Poly1305, in base64.
 #[derive(Clone)]
-pub(crate) struct Seal(LessSafeKey);
+pub(crate) struct Seal(Arc<LessSafeKey>);
 
 impl Seal {
     /// Derives a key. All nodes with the same `material` get the same one.
     pub(crate) fn new(purpose: &'static str, material: &[u8]) -> Self {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &blake3::derive_key(purpose, material));
-        Self(LessSafeKey::new(
-            key.expect("invariant: BLAKE3 derives 32 bytes, which is the length of this key"),
-        ))
+        let key = key.expect("invariant: BLAKE3 derives 32 bytes, which is the length of this key");
+        Self(Arc::new(LessSafeKey::new(key)))
     }
 
     /// Seals a value, which only opens with the same `context`.
@@ -54,4 +55,18 @@ fn random<const BYTES: usize>() -> Result<[u8; BYTES], Refusal> {
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.map_err(|_| Refusal::Unavailable("the operating system returns no random bytes".to_owned()))?;
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// During an upgrade, nodes of two releases open each other's values. This one was sealed with Python's `cryptography`.
+    #[test]
+    fn a_sealed_value_keeps_its_form() {
+        let (seal, sealed) =
+            (Seal::new("purpose", b"material"), "AAECAwQFBgcICQoLtXaV5svYXU161LkNRqxtP-g-MsNtRtA");
+        assert_eq!(seal.open::<String>(sealed, "context").as_deref(), Some("value"));
+        assert_eq!(seal.open::<String>(sealed, "another context"), None);
+    }
 }

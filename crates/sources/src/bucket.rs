@@ -2,6 +2,7 @@
 //!
 //! A URL never carries credentials, so it can be printed and recorded. What follows the bucket is the key as it is: nothing is decoded.
 
+mod connector;
 mod single_deletes;
 
 use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
@@ -14,7 +15,7 @@ use object_store::{
     path::Path,
 };
 
-use self::single_deletes::SingleDeletes;
+use self::{connector::Connector, single_deletes::SingleDeletes};
 
 const SCHEMES: [&str; 3] = ["s3", "az", "gs"];
 /// The pauses add up to between 4 and 16 seconds. The time limit is above that of one request, so that a stalled one is repeated, too.
@@ -63,11 +64,8 @@ pub fn open(url: &str, options: &BTreeMap<String, String>) -> Result<(Arc<dyn Ob
                 value(AmazonS3ConfigKey::Client(ClientConfigKey::AllowHttp)),
                 "AWS_ALLOW_HTTP",
             )?;
-            builder
-                .with_bucket_name(bucket)
-                .with_retry(RETRIES)
-                .build()
-                .map(|store| shared(SingleDeletes(store)))
+            let builder = builder.with_bucket_name(bucket).with_retry(RETRIES).with_http_connector(Connector);
+            SingleDeletes::new(builder).map(shared)
         }
         "az" => {
             let builder =
@@ -81,15 +79,22 @@ pub fn open(url: &str, options: &BTreeMap<String, String>) -> Result<(Arc<dyn Ob
                 value(AzureConfigKey::Client(ClientConfigKey::AllowHttp)),
                 "AZURE_ALLOW_HTTP",
             )?;
-            builder.with_container_name(bucket).with_retry(RETRIES).build().map(shared)
+            builder
+                .with_container_name(bucket)
+                .with_retry(RETRIES)
+                .with_http_connector(Connector)
+                .build()
+                .map(shared)
         }
         "gs" => configured(
-            GoogleCloudStorageBuilder::from_env(),
+            // Deleting together needs the JSON API. An emulator or a gateway may have only the XML API, which all other requests use.
+            GoogleCloudStorageBuilder::from_env().with_disable_bulk_delete(true),
             GoogleCloudStorageBuilder::with_config,
             options,
         )?
         .with_bucket_name(bucket)
         .with_retry(RETRIES)
+        .with_http_connector(Connector)
         .build()
         .map(shared),
         _ => return Err(not_a_place(url)),
@@ -107,7 +112,7 @@ pub fn without_response(message: &str) -> String {
     format!("{before}{}", code.map_or("", |(code, _)| code))
 }
 
-/// Whether a message of the client says that a right is missing. The client has no variant for a listing that is refused.
+/// Whether a message of the client says that a right is missing. The client has no variant for a refused request for credentials or for deletions.
 pub fn is_denied(message: &str) -> bool {
     ["status code: 401", "status code: 403"].iter().any(|status| message.contains(status))
 }

@@ -110,7 +110,7 @@ impl Authority {
             return Ok(None);
         }
         let key = KeyPair::from_pem(key).map_err(failed)?;
-        let renewed = self.sign(&old.alternative_names(), &key, now)?.certificate;
+        let renewed = self.sign(&old.alternative_names, &key, now)?.certificate;
         let der = CertificateDer::from_pem_slice(renewed.as_bytes());
         let is_same = der.is_ok_and(|der| Fields::of(&der).is_some_and(|new| new.subject == old.subject));
         Ok(is_same.then_some(renewed))

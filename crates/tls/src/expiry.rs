@@ -24,7 +24,7 @@ pub struct Expiry {
 }
 
 impl Expiry {
-    fn of(certificate: &Fields<'_>, is_authority: bool) -> Self {
+    fn of(certificate: &Fields, is_authority: bool) -> Self {
         let end = certificate.not_after;
         let lifetime = end.duration_since(certificate.not_before).unwrap_or_default();
         Self { is_authority, end, due: end - NOTICE.min(lifetime / NOTICE_SHARE) }
@@ -37,10 +37,10 @@ impl Expiry {
 /// A file cannot be read.
 pub(crate) fn expiries(identity: &Identity, authorities: Option<&Path>) -> Result<Vec<Expiry>> {
     let chain = files::certificates(&identity.certificate)?;
-    let chain: Vec<Fields<'_>> = chain.iter().filter_map(|der| Fields::of(der)).collect();
+    let chain: Vec<Fields> = chain.iter().filter_map(|der| Fields::of(der)).collect();
     let own = chain.iter().map(|fields| Expiry::of(fields, false)).min_by_key(|expiry| expiry.end);
     let authorities = authorities.map(files::certificates).transpose()?.unwrap_or_default();
-    let has_signed = |authority: &Fields<'_>| chain.iter().any(|signed| signed.issuer == authority.subject);
+    let has_signed = |authority: &Fields| chain.iter().any(|signed| signed.issuer == authority.subject);
     let signers = authorities.iter().filter_map(|der| Fields::of(der)).filter(has_signed);
     // An authority that was renewed can be there twice.
     let authority = signers.map(|fields| Expiry::of(&fields, true)).max_by_key(|expiry| expiry.end);

@@ -4,10 +4,11 @@
 //!   read again when they change.
 //! - [`Names`] are those in the verified certificate of the other end. The TLS of tonic does not provide them.
 //! - [`Authority`] signs certificates, for clusters that have no authority of their own.
+//! - [`system_authorities`] are those that the clients of other systems trust, such as object stores and identity providers.
 //!
 //! Invariants:
 //! - only TLS 1.3 is spoken, with the algorithms of `aws-lc-rs`;
-//! - a certificate is verified against the authority in the settings, never against those of the operating system;
+//! - both ends verify a certificate against the authority in the settings, never against those of the operating system;
 //! - if a changed file cannot be used, the previous settings stay in use.
 //!
 //! Deliberately absent: what the owner of a name may do (see `lineate-service`).
@@ -21,6 +22,7 @@ mod fields;
 mod files;
 mod names;
 mod reloaded;
+mod system;
 
 use std::sync::Arc;
 
@@ -37,6 +39,7 @@ pub use error::{Error, Result};
 pub use expiry::Expiry;
 pub use files::Identity;
 pub use names::Names;
+pub use system::system_authorities;
 pub use tokio_rustls::{client::TlsStream as ClientStream, server::TlsStream as ServerStream};
 
 /// The protocols above TLS, in order of preference.
@@ -50,10 +53,6 @@ const HANDSHAKE: u8 = 22;
 /// The first byte of an answer that refuses a TLS connection.
 const ALERT: u8 = 21;
 
-#[expect(
-    deprecated,
-    reason = "aws-lc-rs needs CMake and minutes to build; ring lacks post-quantum key exchange"
-)]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }

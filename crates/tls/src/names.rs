@@ -1,11 +1,13 @@
 //! The names in a certificate.
 
 use rustls::pki_types::CertificateDer;
+use x509_cert::{
+    der::{AnyRef, Tag, Tagged, oid::db::rfc4519::COMMON_NAME},
+    name::Name,
+};
 
-/// The object identifier of a common name, 2.5.4.3.
-const COMMON_NAME: [u8; 3] = [0x55, 4, 3];
-/// The DER tags of texts in UTF-8 or ASCII.
-const TEXTS: [u8; 3] = [0x0c, 0x13, 0x16];
+/// The kinds of text that are UTF-8 or ASCII.
+const TEXTS: [Tag; 3] = [Tag::Utf8String, Tag::PrintableString, Tag::Ia5String];
 
 /// The names in a certificate that was verified.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -38,36 +40,12 @@ impl Names {
     }
 }
 
-/// The common name in the subject of a certificate: a list of sets of attributes, each an identifier and a text.
+/// The common name in the content of a subject. `Name::common_name` refuses what some authorities write, such as `_` in a printable text.
 fn common_name(subject: &[u8]) -> Option<String> {
-    let mut attributes = values(subject).flat_map(|(_, set)| values(set));
-    attributes.find_map(|(_, attribute)| {
-        let mut parts = values(attribute);
-        let (_, kind) = parts.next()?;
-        let (tag, text) = parts.next()?;
-        let is_name = kind == COMMON_NAME && TEXTS.contains(&tag);
-        is_name.then(|| String::from_utf8(text.to_vec()).ok()).flatten()
-    })
-}
-
-/// The tags and contents of DER values that follow each other, up to the first that is malformed.
-pub(crate) fn values(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let (tag, rest) = der.split_first()?;
-        let (length, rest) = rest.split_first()?;
-        let (length, rest) = match length {
-            0..=0x7f => (usize::from(*length), rest),
-            0x81 => rest.split_first().map(|(length, rest)| (usize::from(*length), rest))?,
-            0x82 => {
-                let (length, rest) = rest.split_first_chunk()?;
-                (usize::from(u16::from_be_bytes(*length)), rest)
-            }
-            _ => return None,
-        };
-        let (content, rest) = rest.split_at_checked(length)?;
-        der = rest;
-        Some((*tag, content))
-    })
+    let subject: Name = AnyRef::new(Tag::Sequence, subject).ok()?.decode_as().ok()?;
+    let mut names =
+        subject.iter().filter(|part| part.oid == COMMON_NAME && TEXTS.contains(&part.value.tag()));
+    names.find_map(|name| String::from_utf8(name.value.value().to_vec()).ok())
 }
 
 #[cfg(test)]

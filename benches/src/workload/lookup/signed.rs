@@ -224,11 +224,11 @@ fn in_project(client: &Client, project: &str) -> Client {
 
 impl Issuer {
     fn new() -> Result<Self> {
-        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random)
-            .map_err(|cause| Error::program("ring", cause))?;
-        let key = EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random);
-        Ok(Self { key: key.map_err(|cause| Error::program("ring", cause))?, random })
+        let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING);
+        Ok(Self {
+            key: key.map_err(|cause| Error::program("aws-lc-rs", cause))?,
+            random: SystemRandom::new(),
+        })
     }
 
     fn public_keys(&self) -> Value {
@@ -248,8 +248,10 @@ impl Issuer {
             json!({"iss": ISSUER, "aud": "lineate", "sub": subject, "exp": expires_s, "groups": groups});
         let parts = [json!({"alg": "ES256", "kid": "one"}), claims];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature =
-            self.key.sign(&self.random, message.as_bytes()).map_err(|cause| Error::program("ring", cause))?;
+        let signature = self
+            .key
+            .sign(&self.random, message.as_bytes())
+            .map_err(|cause| Error::program("aws-lc-rs", cause))?;
         Ok(Token::new(&format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))?)
     }
 }

@@ -3,6 +3,7 @@
 use std::{error::Error, iter, time::Duration};
 
 use lineate_storage::catch_panic;
+use lineate_tls::system_authorities;
 use reqwest::{Certificate, Client, RequestBuilder, StatusCode, Url, redirect::Policy};
 use tokio::runtime::Handle;
 
@@ -29,12 +30,16 @@ impl Endpoint {
         let url = Url::parse(url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
         let url =
             url.ok_or_else(|| format!("`{setting}` of the connection must begin with https:// or http://"))?;
+        let authorities = match authorities {
+            Some(file) => read_authorities(file)?,
+            None if url.scheme() == "https" => {
+                system_authorities().iter().flat_map(|der| Certificate::from_der(der)).collect()
+            }
+            None => Vec::new(),
+        };
         // A redirect could lead anywhere that the server can reach.
         let client = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("lineate");
-        let client = client.tls_built_in_root_certs(url.scheme() == "https" && authorities.is_none());
-        let authorities = authorities.map(read_authorities).transpose()?.unwrap_or_default();
-        let client =
-            authorities.into_iter().fold(client, |client, authority| client.add_root_certificate(authority));
+        let client = client.tls_certs_only(authorities);
         let client =
             client.build().map_err(|cause| format!("no client for `{setting}`: {}", root_cause(&cause)))?;
         Ok(Self { setting, url, client, runtime })

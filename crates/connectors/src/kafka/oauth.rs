@@ -8,9 +8,13 @@ use std::{
 };
 
 use rdkafka::client::OAuthToken;
-use reqwest::{StatusCode, header::ACCEPT};
+use reqwest::{
+    StatusCode,
+    header::{ACCEPT, CONTENT_TYPE},
+};
 use serde_json::Value;
 use tokio::runtime::Handle;
+use url::form_urlencoded::Serializer;
 
 use super::http::Endpoint;
 
@@ -85,7 +89,9 @@ impl OAuth {
         let mut form = vec![("grant_type", "client_credentials")];
         form.extend(self.scope.as_deref().map(|scope| ("scope", scope)));
         let request = self.endpoint.client.post(self.endpoint.url.clone()).header(ACCEPT, "application/json");
-        let request = request.basic_auth(&self.client_id, Some(&self.client_secret)).form(&form);
+        let request = request.basic_auth(&self.client_id, Some(&self.client_secret));
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let request = request.body(Serializer::new(String::new()).extend_pairs(form).finish());
         // librdkafka compares the expiry with the clock of the system, not with that of the store.
         let asked_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let answer = self.endpoint.send(request).and_then(|(status, body)| token_in(status, &body));

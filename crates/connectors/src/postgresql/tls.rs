@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use lineate_tls::system_authorities;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -51,10 +52,9 @@ struct Verifier {
 impl Tls {
     /// Reads the files.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect, String> {
-        #[expect(deprecated, reason = "the whole program uses ring; see `lineate-tls`")]
         let provider = Arc::new(crypto::aws_lc_rs::default_provider());
         let trusted = match &self.authorities {
-            Some(Authorities::System) => Some(rustls_native_certs::load_native_certs().certs),
+            Some(Authorities::System) => Some(system_authorities()),
             Some(Authorities::File(file)) => Some(certificates("sslrootcert", file)?),
             None => None,
         };

@@ -58,9 +58,7 @@ pub(super) fn key_set(keys: &[&Key]) -> String {
 
 impl Key {
     pub(super) fn new(id: &'static str) -> Self {
-        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let document = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect("a key");
-        Self { id, pair: EcdsaKeyPair::from_pkcs8(algorithm, document.as_ref(), &random).expect("a key") }
+        Self { id, pair: EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key") }
     }
 
     pub(super) fn sign(&self, claims: &Value) -> String {

@@ -4,6 +4,7 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
+    sync::Arc,
     time::SystemTime,
 };
 
@@ -11,11 +12,17 @@ use lineate_harness::eventually_async;
 use lineate_tls::{
     Accepted, Acceptor, Authority, ClientCertificates, Connector, Error, Identity, Issued, Names, speaks_tls,
 };
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::{CryptoProvider, aws_lc_rs},
+    pki_types::{CertificateDer, pem::PemObject},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     task::JoinHandle,
 };
+use tokio_rustls::TlsConnector;
 
 /// An authority, and a directory for its files.
 struct Office {
@@ -99,6 +106,30 @@ async fn a_client_is_known_by_the_first_name_in_its_certificate() {
             assert_eq!(names.as_ref().and_then(Names::owner), expected);
         }
     }
+}
+
+/// Browsers prefer it. Its hello has more than a kilobyte.
+#[tokio::test]
+async fn a_client_can_choose_the_post_quantum_key_exchange() {
+    let office = Office::new();
+    let acceptor = Acceptor::new(office.issue(&["node-1"]), ClientCertificates::None).expect("reads");
+    let (address, serving) = echo(acceptor).await;
+    let mut authorities = RootCertStore::empty();
+    authorities.add(CertificateDer::from_pem_file(office.authority()).expect("reads")).expect("is one");
+    let provider = CryptoProvider {
+        kx_groups: vec![aws_lc_rs::kx_group::X25519MLKEM768],
+        ..aws_lc_rs::default_provider()
+    };
+    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&rustls::version::TLS13]);
+    let config = builder.expect("is supported").with_root_certificates(authorities).with_no_client_auth();
+    let (name, stream) =
+        ("node-1".try_into().expect("a name"), TcpStream::connect(address).await.expect("connects"));
+    let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.expect("is accepted");
+    stream.write_u8(7).await.expect("writes");
+    stream.flush().await.expect("writes");
+    assert_eq!(stream.read_u8().await.expect("reads"), 7);
+    serving.await.expect("ends").expect("accepts");
 }
 
 #[tokio::test]

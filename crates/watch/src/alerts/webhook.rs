@@ -5,8 +5,9 @@ use std::{fmt, time::Duration};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use hmac::{Hmac, KeyInit, Mac};
 use jiff::fmt::rfc2822::DateTimeParser;
+use lineate_tls::system_authorities;
 use lineate_types::{Hash, Name, TimestampUs};
-use reqwest::{Client, StatusCode, Url, header::RETRY_AFTER, redirect::Policy};
+use reqwest::{Certificate, Client, StatusCode, Url, header::RETRY_AFTER, redirect::Policy};
 use sha2::Sha256;
 use tokio::time::Instant;
 
@@ -78,7 +79,9 @@ impl Webhook {
         }
         // A redirect could lead anywhere that the server can reach.
         let client = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).user_agent("lineate");
-        let client = client.tls_built_in_root_certs(url.scheme() == "https").build();
+        let authorities = if url.scheme() == "https" { system_authorities() } else { Vec::new() };
+        let client =
+            client.tls_certs_only(authorities.iter().flat_map(|der| Certificate::from_der(der))).build();
         Ok(Self { url, format, key, projects, client: client.map_err(|cause| cause.to_string())? })
     }
 

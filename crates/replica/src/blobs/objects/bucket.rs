@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryStreamExt, stream};
 use lineate_state::command::ObjectName;
 use object_store::{
     Error as ObjectError, GetOptions, GetRange, ObjectStore, PutMode, UpdateVersion, path::Path,
@@ -221,8 +221,10 @@ impl Bucket {
     pub(super) fn delete(&self, store: Uuid, name: &ObjectName) -> Result<()> {
         let (client, object) = (self.store.clone(), self.object(store, name));
         let deleted = self.wait(DELETING, async move {
-            let parts = client.list(Some(&object)).map_ok(|part| part.location).boxed();
-            let mut deleted = client.delete_stream(parts);
+            // The listing ends first. Its `NotFound` means that the bucket is missing, and must not pass for a part that is gone.
+            let parts: Vec<Path> =
+                client.list(Some(&object)).map_ok(|part| part.location).try_collect().await?;
+            let mut deleted = client.delete_stream(stream::iter(parts).map(Ok).boxed());
             while let Some(part) = deleted.next().await {
                 match part {
                     Ok(_) | Err(ObjectError::NotFound { .. }) => {}
