@@ -89,7 +89,6 @@ def keys(kind: str, introduction: str) -> Iterator[str]:
         rows = [
             [f"`{key}`", type_name(value) + (", **required**" if key in required else ""), value["description"]]
             for key, value in schema["properties"].items()
-            if not value.get("deprecated")
         ]
         yield from (f"## {name}", schema["description"], table(["key", "type", "meaning"], rows))
 

@@ -12,8 +12,8 @@ SET |= {"rows_removed"}
 WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
 WHOLE_SET |= {"split", "targets", "download_hash"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}
-MODEL |= {"aliases", "commit_time", "artifact"}
-STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments", "shards", "groups"}
+MODEL |= {"aliases", "commit_time"}
+STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_rows", "segments"}
 
 DIFF = {"left", "right", "changed", "only_left", "only_right", "shared", "size", "root"}
 DIFF |= {"caveats", "withdrawals", "incomplete"}
@@ -24,7 +24,7 @@ NODE |= {"aliases", "promotions", "promotions_left_out", "record", "size", "root
 VERDICT = {"subject", "size", "root", "head", "verified", "checks", "findings", "erasures", "erasures_left_out"}
 
 PLAN = {"project", "applied", "repeated", "changes", "changed_answers", "old_rows"}
-PUSHED = {"view", "rows", "batches", "repeated_batches", "last_commit_time", "session", "writer", "notices"}
+PUSHED = {"view", "rows", "batches", "repeated_batches", "last_commit_time", "session", "notices"}
 
 SHAPES = [
     ("apply stock.yaml", PLAN),
@@ -43,9 +43,9 @@ SHAPES = [
     ("model list", {"models"}),
     ("show model:late", NODE | {"run_state"}),
     ("erase model:late --plan", {"node", "texts", "records", "size", "root"}),
-    ("init", {"store_id", "data_dir", "created", "shards"}),
+    ("init", {"store_id", "data_dir", "created"}),
     ("model promote late@v1 production", {"model", "alias", "previous", "model_record", "changed"}),
-    ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cut", "cursor", "nodes", "edges"}),
+    ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cursor", "nodes", "edges"}),
     ("diff dataset:labels@v1 model:late@v1", DIFF),
     ("show", {"definitions", "default_project"}),
     ("show service:shelf", SERVICE | {"accept", "hidden", "retired", "revision", "revision_warning"}),
@@ -118,7 +118,6 @@ def test_all_formats_of_a_trace_show_the_same_sources(prepared):
         "dataset create x --service shelf",
         "dataset create x --spine a --service shelf --mode best",
         "dataset list --addr 127.0.0.1:1",
-        "init --shards many",
         "cluster status --format dot",
         "model register m --dataset labels --metric auc=good",
     ],

@@ -132,7 +132,7 @@ NOT_EXERCISED = {
     "it has no definitions or rows": """
         */Handshake */ListActions */PollFlightInfo CancelFlightInfo CancelQuery CloseSession SetSessionOptions
         Ledger/Extend /ledger/checkpoint /ledger/tile/* /assets/* /health /health/ready /openapi.json /signin /signin/*
-        /signout Store/CheckFileOptions Store/HoldUploads Store/OpenSession Store/OpenWriter Store/Upload
+        /signout Store/CheckFileOptions Store/HoldUploads Store/OpenSession Store/Upload
     """,
     "it needs a role in the project of the view that it writes to, which no share gives": """
         */DoPut DerivedViews/RefreshOutdated Sources/Pause Sources/Replay Sources/Resume Sources/Retry Sources/Wait

@@ -7,7 +7,7 @@ use crate::graph::{Node, WalkEdge, WalkPage};
 
 /// Renders one page of a walk as a JSON object. `size` and `root` are the checkpoint to verify it against. `complete`
 /// is true on the last page, and `depth_limited` is true if nodes have more edges beyond the maximum depth. `cursor` is
-/// hexadecimal, or null on the last page. `cut` is the name of `depth_limited` in format 2.
+/// hexadecimal, or null on the last page.
 pub fn json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
     let nodes: Vec<Value> = walk
         .nodes
@@ -17,7 +17,6 @@ pub fn json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
             if let Value::Object(fields) = &mut value {
                 fields.insert("depth".to_owned(), json!(found.depth));
                 fields.insert("depth_limited".to_owned(), json!(found.depth_limited));
-                fields.insert("cut".to_owned(), json!(found.depth_limited));
                 if let Some(note) = (context.note)(found.node.id) {
                     fields.insert("note".to_owned(), json!(note));
                 }
@@ -48,7 +47,6 @@ pub fn json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
         "root": context.root.map(|root| root.to_string()),
         "complete": walk.is_complete(),
         "depth_limited": walk.depth_limited,
-        "cut": walk.depth_limited,
         "cursor": walk.cursor.as_ref().map(|cursor| hex::encode(cursor.encode())),
         "nodes": nodes,
         "edges": edges,
@@ -86,8 +84,6 @@ fn unsealed(unsealed: &Unsealed) -> Value {
     json!({
         "rows": unsealed.rows,
         "at_most": unsealed.at_most,
-        // For scripts of format 2. A store has one shard.
-        "shards": 1,
         "since": unsealed.since.to_string(),
     })
 }

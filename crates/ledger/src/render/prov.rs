@@ -27,8 +27,6 @@ pub fn prov_json(walk: &WalkPage, context: RenderContext<'_>) -> Value {
         if position == 0 {
             attributes.insert("lineate:complete".to_owned(), json!(walk.is_complete()));
             attributes.insert("lineate:depth_limited".to_owned(), json!(walk.depth_limited));
-            // Its name in format 2.
-            attributes.insert("lineate:cut".to_owned(), json!(walk.depth_limited));
             attributes.insert("lineate:size".to_owned(), json!(walk.size));
             if let Some(root) = context.root {
                 attributes.insert("lineate:root".to_owned(), json!(root.to_string()));

@@ -145,7 +145,7 @@ fn every_format_shows_rows_without_a_record() {
     "#]]
     .assert_eq(&render::tree(&page, context));
     let expected = serde_json::json!(
-        {"rows": 1_234, "at_most": false, "shards": 1, "since": "2024-05-01T00:00:00.000000Z"}
+        {"rows": 1_234, "at_most": false, "since": "2024-05-01T00:00:00.000000Z"}
     );
     assert_eq!(render::json(&page, context)["nodes"][0]["unsealed"], expected);
     assert!(render::dot(&page, context).contains("unsealed  1,234 rows"));
@@ -218,7 +218,6 @@ fn json_contains_all_information() {
           "root": null,
           "complete": true,
           "depth_limited": false,
-          "cut": false,
           "cursor": null,
           "nodes": [
             {
@@ -231,8 +230,7 @@ fn json_contains_all_information() {
               "name": "l17",
               "rows": 100,
               "depth": 0,
-              "depth_limited": false,
-              "cut": false
+              "depth_limited": false
             },
             {
               "id": "b3:b14e19e77d1ce54a8bb3e0e15c1fe965f4016caf0821cb1cf840d882af35e716",
@@ -244,8 +242,7 @@ fn json_contains_all_information() {
               "name": "weather",
               "version": 1,
               "depth": 1,
-              "depth_limited": false,
-              "cut": false
+              "depth_limited": false
             },
             {
               "id": "b3:ee647bd32b43e8346a79be2c4e4f4e65055eac35f1d1eba38d3a96dfe3830575",
@@ -256,8 +253,7 @@ fn json_contains_all_information() {
               "project": "flights",
               "rows": 100,
               "depth": 1,
-              "depth_limited": false,
-              "cut": false
+              "depth_limited": false
             },
             {
               "id": "b3:0758a4e1b1de075181b6a9e9756995827a6d8982435b723a892b1a4002f4d49e",
@@ -266,8 +262,7 @@ fn json_contains_all_information() {
               "seq": 4,
               "commit_time": "1970-01-01T00:00:00.001004Z",
               "depth": 1,
-              "depth_limited": false,
-              "cut": false
+              "depth_limited": false
             }
           ],
           "edges": [

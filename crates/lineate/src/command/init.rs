@@ -4,14 +4,13 @@ use std::{env, path::PathBuf};
 
 use clap::Args;
 use lineate_server::{Embedded, Opened};
-use lineate_types::limits;
 use serde_json::{Value, json};
 
 use super::{CREATING, Outcome};
 use crate::{
     cli::Global,
     error::Error,
-    output::{Format, Output, Page, Report, failure, progress},
+    output::{Output, Page, Report, progress},
     signing,
 };
 
@@ -29,9 +28,6 @@ pub(crate) struct Arguments {
     /// Record this key as the one that signs checkpoints [env: LINEATE_SIGNING_KEY]
     #[arg(long, value_name = "FILE")]
     signing_key: Option<PathBuf>,
-    /// Has no effect; accepted for scripts of format 2
-    #[arg(long, value_name = "N", hide = true, value_parser = clap::value_parser!(u16).range(1..=i64::from(limits::BUCKETS)))]
-    shards: Option<u16>,
 }
 
 pub(crate) async fn run(
@@ -40,24 +36,16 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let directory = super::required_directory(global, "init")?;
-    if arguments.shards.is_some() {
-        warn_of_shards("--shards", output.format());
-    }
     let mut signing = signing::from_environment(&|name| env::var(name).ok());
     if let Some(key) = arguments.signing_key {
         signing.keys = vec![key];
     }
-    let opening = Embedded::open(directory.clone(), true, &signing, None, None, progress::advance);
+    let opening = Embedded::open(directory.clone(), true, &signing, None, None, progress::advance, None);
     let embedded = progress::patiently(CREATING, opening).await?;
     let made = Made { directory, opened: embedded.opened().clone() };
     embedded.close().await?;
     output.report(&made)?;
     Ok(Outcome::Done)
-}
-
-/// Says that an option or a setting for the number of shards is ignored.
-pub(super) fn warn_of_shards(what: &str, format: Format) {
-    failure::warn(&format!("{what} has no effect: a store divides its rows by itself; leave it out"), format);
 }
 
 struct Made {
@@ -77,8 +65,6 @@ impl Report for Made {
             "data_dir": self.directory.display().to_string(),
             "created": self.opened.created,
             "store_id": self.opened.store_id,
-            // For scripts of format 2. All rows go through one log.
-            "shards": 1,
         })
     }
 }

@@ -281,11 +281,6 @@ impl Report for Model {
             "run": self.run,
             "record": self.record,
             "files": self.files.iter().map(file).collect::<Vec<_>>(),
-            // For scripts of format 2, in which a model has at most one file.
-            "artifact": match self.files.as_slice() {
-                [only] => json!({"hash": only.blake3, "bytes": only.bytes}),
-                _ => Value::Null,
-            },
             "code": number::text_or_null(&self.code),
             "parameters": self.parameters,
             "metrics": self.metrics,

@@ -326,8 +326,6 @@ impl Report for Pushed {
             "repeated_batches": summary.duplicates,
             "last_commit_time": summary.last_commit_us.map(number::time),
             "session": session,
-            // Its name in format 2.
-            "writer": session,
             "notices": notices::documents(&summary.notices),
         })
     }

@@ -1,5 +1,5 @@
 //! The model behind a prediction: the version that an alias pointed to at that time, and the service that its training set
-//! was made with. The server finds both for a lookup, unless it is older than 0.9.
+//! was made with. The server finds both for a lookup.
 
 use std::collections::BTreeSet;
 
@@ -30,8 +30,7 @@ pub(super) fn node(version: &str) -> String {
     format!("model:{version}")
 }
 
-/// Finds a model after the server has refused a lookup with it. An older server refuses every model, and of a newer one, this tells more
-/// about an alias.
+/// Finds a model after the server has refused a lookup with it. This tells more about an alias, and its service explains what is missing.
 ///
 /// # Errors
 /// The refusal, unless it can be about a model. Those of [`find`].

@@ -318,7 +318,6 @@ fn a_wrong_command_line_exits_with_2_and_touches_nothing() {
         "serve",
         "show --addr foo",
         "init --addr 127.0.0.1:1",
-        "init --data-dir store --shards many",
         "model register m --dataset d --metric auc=good",
         "dataset create d --spine s --service s --mode best",
         "dataset create d --spine s --service s --output d.xlsx --data-dir store2",

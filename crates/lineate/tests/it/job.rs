@@ -16,7 +16,7 @@ fn masked(value: &Value) -> Value {
         Value::Array(values) => values.iter().map(masked).collect(),
         Value::Object(members) => {
             let members = members.iter().map(|(name, value)| match name.as_str() {
-                "cursor" | "head" | "root" | "session" | "writer" => (name.clone(), "#".into()),
+                "cursor" | "head" | "root" | "session" => (name.clone(), "#".into()),
                 // Of a check: the name of who asked is in a blob.
                 "bytes" if members.contains_key("count") => (name.clone(), "#".into()),
                 _ => (name.clone(), masked(value)),

@@ -24,9 +24,6 @@ fn pages_tell_health_figures_and_the_state() {
     assert!(metrics.contains("method=\"/lineate.v1.Datasets/List\",code=\"Ok\""), "{metrics}");
     assert!(metrics.contains("lineate_disk_available_bytes "), "{metrics}");
     assert!(metrics.contains("lineate_cache_hits_total 0"), "{metrics}");
-    for of_format_2 in ["lineate_groups 1", "lineate_groups_led 1"] {
-        assert!(metrics.lines().any(|line| line == of_format_2), "{metrics}");
-    }
     assert!(metrics.trim_end().ends_with("# EOF"), "{metrics}");
     let overview = get("/").body;
     assert!(overview.contains("<h1>Feature store</h1>"), "{overview}");
@@ -168,23 +165,6 @@ fn the_server_survives_its_callers() {
     assert_eq!(serving.get("/health").expect("answers").status, 200);
     let log = serving.process.stop().expect("ends in order");
     assert!(log.contains("stopped"), "{log}");
-}
-
-#[test]
-fn a_number_of_shards_is_accepted_with_a_warning() {
-    let place = Place::new();
-    let run = place.embedded(&["init", "--shards", "4", "--format", "json"]);
-    assert_eq!((run.json()["created"].as_bool(), run.json()["shards"].as_u64()), (Some(true), Some(1)));
-    assert!(run.stderr.contains("--shards has no effect"), "{}", run.stderr);
-    let status = place.json("cluster status");
-    let [group] = status["groups"].as_array().expect("groups").as_slice() else { panic!("{status}") };
-    for field in ["leads", "term", "committed_index", "applied_index"] {
-        assert_eq!(group.get(field), Some(&status["log"][field]), "{field}");
-    }
-
-    place.write("old.yaml", "data_dir: store\nlisten: 127.0.0.1:0\nshards: 16\n");
-    let log = serve_with(place.path(), &["--config", "old.yaml"]).process.stop().expect("ends in order");
-    assert!(log.contains("`shards` (LINEATE_SHARDS) has no effect"), "{log}");
 }
 
 #[test]

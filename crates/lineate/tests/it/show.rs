@@ -149,7 +149,7 @@ fn a_model_reads_back_all_that_was_recorded_of_it() {
 }
 
 #[test]
-fn records_have_the_fields_of_format_2() {
+fn the_hashes_of_records_have_names() {
     let place = Place::new();
     place.prepare();
     let made = place.json("dataset create delays --spine labels.csv --service delay_model");
@@ -162,10 +162,7 @@ fn records_have_the_fields_of_format_2() {
 
     let model = place.json("show model:late");
     assert_eq!(model["fields"]["artifact"]["physical_hash"], hash_of("labels.csv"));
-    let (run, dataset) = (&model["related"][0]["fields"], &model["related"][1]["fields"]);
-    assert_eq!((run.get("started"), run.get("ended")), (Some(&Value::Null), Some(&Value::Null)));
-    assert_eq!(run["inputs"][0]["id"], made["record"]);
-    assert_eq!(run["inputs"][0]["title"], "dataset:flights/delays@v1");
+    let dataset = &model["related"][1]["fields"];
 
     let hashes = |of: &Value, list: &str, name: &str| -> Vec<String> {
         let parts = of[list].as_array().expect("a list").iter();
@@ -174,7 +171,6 @@ fn records_have_the_fields_of_format_2() {
     assert_eq!(hashes(dataset, "columns", "logical_hash"), hashes(&made, "columns", "logical_hash"));
     assert_eq!(hashes(dataset, "files", "physical_hash"), hashes(&made, "files", "hash"));
     assert_eq!(dataset["spine"]["physical_hash"], made["spine_hash"]);
-    assert_eq!(dataset["spine"]["rows"], 4);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use arrow_flight::{
     error::FlightError,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use lineate_proto::{KEEP_ALIVE, v1::DatasetTicket};
+use lineate_proto::v1::DatasetTicket;
 use lineate_segment::run::batch_bytes;
 use lineate_service::{
     App, Error, Result, blocking,
@@ -21,33 +21,12 @@ use lineate_service::{
 use lineate_state::meta::DatasetState;
 use lineate_types::Hash;
 use prost::Message;
-use tonic::{Request, Status, metadata::MetadataMap};
+use tonic::{Request, Status};
 
 use super::{history, named, sql};
 
 /// The maximum number of rows of an endpoint.
 const ENDPOINT_ROWS: u64 = 262_144;
-/// The file of a ticket for all rows of a training set.
-const ALL_FILES: u32 = u32::MAX;
-
-/// How the rows of a training set are divided.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Endpoints {
-    Several,
-    /// For the Rust client of format 2. It opens the next endpoint before it reads one, and both share a small window of flow control. So
-    /// the unread rows of the next one would block it for ever.
-    One,
-}
-
-impl Endpoints {
-    /// Later clients have the same user agent, but every request of theirs has a timeout or asks to be kept alive.
-    fn for_caller(metadata: &MetadataMap) -> Self {
-        let is_ours =
-            metadata.get("user-agent").is_some_and(|agent| agent.as_bytes().starts_with(b"lineate/"));
-        let is_later = metadata.contains_key("grpc-timeout") || metadata.contains_key(KEEP_ALIVE);
-        if is_ours && !is_later { Self::One } else { Self::Several }
-    }
-}
 
 /// Lists the newest version of every training set, if the store has its rows. Their files are opened one by one, as the caller reads the list.
 pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
@@ -56,7 +35,7 @@ pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
     let app = app.clone();
     let infos = stream::iter(newest.into_iter().filter(DatasetState::has_stored_rows)).then(move |state| {
         let app = app.clone();
-        async move { blocking(move || describe(&app, &state, Endpoints::Several)).await.map_err(Status::from) }
+        async move { blocking(move || describe(&app, &state)).await.map_err(Status::from) }
     });
     Ok(infos.boxed())
 }
@@ -67,7 +46,6 @@ pub(super) async fn list(app: &App) -> Result<Events<FlightInfo>> {
 /// The descriptor names none of them.
 pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Result<FlightInfo> {
     let (project, driver) = (sql::project(request.metadata()), sql::Driver::of(request.metadata()));
-    let endpoints = Endpoints::for_caller(request.metadata());
     let descriptor = request.into_inner();
     if let Some(command) = sql::command(&descriptor.cmd)? {
         return sql::info(app, command, project, driver, descriptor).await;
@@ -77,7 +55,7 @@ pub(super) async fn info(app: &App, request: Request<FlightDescriptor>) -> Resul
         return history::info(app, columns, view).await;
     }
     let (app, name) = (app.clone(), named(descriptor, "dataset")?.to_owned());
-    blocking(move || describe(&app, &datasets::find(&app, &name)?, endpoints)).await
+    blocking(move || describe(&app, &datasets::find(&app, &name)?)).await
 }
 
 /// Returns the columns of a training set, of a view, or of the result of a statement.
@@ -135,7 +113,7 @@ fn messages_of(batch: RecordBatch) -> impl Iterator<Item = RecordBatch> {
     (0..rows).step_by(at_once).map(move |first| batch.slice(first, at_once.min(rows - first)))
 }
 
-fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<FlightInfo> {
+fn describe(app: &App, state: &DatasetState) -> Result<FlightInfo> {
     let draft = &state.draft;
     let name = format!("{}/{}@v{}", draft.project, draft.name, state.version);
     let descriptor = FlightDescriptor::new_path(vec!["dataset".to_owned(), name]);
@@ -152,17 +130,10 @@ fn describe(app: &App, state: &DatasetState, endpoints: Endpoints) -> Result<Fli
         let ticket = DatasetTicket { record, file, first_row, rows, files };
         FlightEndpoint::new().with_ticket(Ticket::new(ticket.encode_to_vec()))
     };
-    if endpoints == Endpoints::One {
-        return Ok(info.with_endpoint(endpoint(ALL_FILES, 0, 0, 0)));
-    }
-    // This hash exists from level 13 on. Before, a node could run a release that returns only the first of several files.
-    let may_group = draft.download.is_some();
     let mut waiting = (0..).zip(&draft.files).peekable();
     while let Some((file, stored)) = waiting.next() {
         let (mut files, mut rows) = (1, stored.rows);
-        while let Some((_, next)) =
-            waiting.next_if(|(_, next)| may_group && rows + next.rows <= ENDPOINT_ROWS)
-        {
+        while let Some((_, next)) = waiting.next_if(|(_, next)| rows + next.rows <= ENDPOINT_ROWS) {
             (files, rows) = (files + 1, rows + next.rows);
         }
         for first_row in (0..rows.max(1)).step_by(ENDPOINT_ROWS as usize) {
@@ -179,9 +150,6 @@ fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<u
         DatasetTicket::decode(ticket.ticket.as_ref()).map_err(|_| foreign())?;
     let record = Hash::from_bytes(record.as_ref().try_into().map_err(|_| foreign())?);
     let mut state = datasets::of_record(app, record)?.ok_or_else(foreign)?;
-    if file == ALL_FILES {
-        return Ok((state, None));
-    }
     if files > 1 {
         let wanted = file as usize..file as usize + files as usize;
         state.draft.files = state.draft.files.get(wanted).ok_or_else(foreign)?.to_vec();
@@ -190,8 +158,6 @@ fn of_ticket(app: &App, ticket: &Ticket) -> Result<(DatasetState, Option<Range<u
     let file = usize::try_from(file).ok().and_then(|file| state.draft.files.get(file)).copied();
     let file = file.ok_or_else(foreign)?;
     state.draft.files = vec![file];
-    // During an upgrade, another node can still make tickets for whole files, which have no number of rows.
-    let rows = if rows == 0 { file.rows } else { rows };
     // Files have fewer rows than 64 bits can count.
     let row = |row: u64| row.min(file.rows) as usize;
     Ok((state, Some(row(first_row)..row(first_row.saturating_add(rows)))))

@@ -17,7 +17,6 @@ use lineate_service::{
     writes::{
         labels,
         push::{self, DecodedBatch},
-        sessions::{AckLayout, session_of},
     },
 };
 use prost::Message;
@@ -80,7 +79,7 @@ async fn open(app: &App, messages: Events<FlightData>) -> Result<(Put, Incoming)
     trace::about("view", view);
     let pusher = push::open(app, view, &api::Reading::default())?;
     let past = option.strip_prefix(PAST).unwrap_or_default();
-    Ok((Put::Rows(push::with_past(app, pusher, past).await?), incoming))
+    Ok((Put::Rows(push::with_past(app, pusher, past)?), incoming))
 }
 
 /// Stores a stream of labels, and answers with its upload.
@@ -105,7 +104,7 @@ fn answers(app: App, pusher: Pusher, incoming: Incoming) -> Events<PutResult> {
     let batches = arrived.map(|arrived| ready(arrived.and_then(|(arrived, sent)| decode(arrived, sent))));
     // Each batch may have a position or not.
     let acks = paced(batches, |batches| push::write_stream(app, pusher, batches, false));
-    acks.map_ok(|ack| PutResult { app_metadata: ack.into() }).boxed()
+    acks.map_ok(|ack| PutResult { app_metadata: ack.encode_to_vec().into() }).boxed()
 }
 
 /// What the stream has sent so far.
@@ -117,15 +116,14 @@ struct Sent {
 
 fn decode(arrived: IncomingBatch, sent: Sent) -> Result<DecodedBatch> {
     let IncomingBatch { batch, metadata } = arrived;
-    let (position, layout) = match metadata.is_empty() {
-        true => (None, AckLayout::Session),
+    let position = match metadata.is_empty() {
+        true => None,
         false => {
             let position = RequestPosition::decode(metadata)
                 .map_err(|_| Error::Invalid("app_metadata must be a lineate.v1.RequestPosition".into()))?;
-            let (session_id, layout) = session_of(position.session_id);
-            (Some(parse::position(&RequestPosition { session_id, ..position })?), layout)
+            Some(parse::position(&position)?)
         }
     };
     let sequence = position.map_or(sent.batches + 1, |position| position.sequence);
-    Ok(DecodedBatch { sequence, layout, rows: InputRows::Arrow(batch), rows_before: sent.rows, position })
+    Ok(DecodedBatch { sequence, rows: InputRows::Arrow(batch), rows_before: sent.rows, position })
 }

@@ -1,7 +1,6 @@
 //! The services of `proto/lineate/v1`. Each method calls one operation of `lineate-service`.
 
 mod approvals;
-mod encoded;
 mod erasures;
 mod exclusions;
 mod explanations;
@@ -18,7 +17,6 @@ mod serving;
 mod sources;
 mod upload;
 
-use axum::routing::post;
 use lineate_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, approvals_server::ApprovalsServer,
     backups_server::BackupsServer, catalog_server::CatalogServer, checks_server::ChecksServer,
@@ -31,7 +29,7 @@ use lineate_proto::v1::{
     serving_server::ServingServer, shares_server::SharesServer, sources_server::SourcesServer,
     store_server::StoreServer,
 };
-use lineate_service::{App, methods::PUSH};
+use lineate_service::App;
 use lineate_types::limits;
 use tonic::service::Routes;
 
@@ -57,7 +55,7 @@ pub(crate) struct Service(App);
 
 /// All services.
 pub(crate) fn routes(app: &App) -> Routes {
-    let services = Routes::new(bounded!(CatalogServer, app))
+    Routes::new(bounded!(CatalogServer, app))
         .add_service(bounded!(StoreServer, app))
         .add_service(bounded!(OnlineServer, app))
         .add_service(bounded!(ServingServer, app))
@@ -82,7 +80,5 @@ pub(crate) fn routes(app: &App) -> Routes {
         .add_service(bounded!(RolesServer, app))
         .add_service(bounded!(GovernanceServer, app))
         .add_service(bounded!(SharesServer, app))
-        .add_service(bounded!(AccessServer, app));
-    // The generated service cannot send answers of two types.
-    services.into_axum_router().route(PUSH, post(push::answer)).into()
+        .add_service(bounded!(AccessServer, app))
 }

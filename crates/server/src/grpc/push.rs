@@ -1,12 +1,12 @@
 //! The method `Push`: decodes batches, and sends their acknowledgements.
 
 use arrow::{array::RecordBatch, compute::concat_batches};
-use axum::{Extension, body::Body, extract::Request, response::Response};
 use bytes::Bytes;
 use futures::StreamExt;
 use lineate_node::{InputRows, Pusher, RequestMemory, api::Reading, spawn_computation};
 use lineate_proto::v1::{
-    PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows, push_request::Request as Step,
+    PushAck, PushBatch, PushRequest, RequestPosition, Session, push_batch::Rows,
+    push_request::Request as Step,
 };
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
 use lineate_service::{
@@ -14,39 +14,23 @@ use lineate_service::{
     messages::parse,
     streams::{Events, paced, unavailable},
     trace,
-    writes::{
-        push::{self, DecodedBatch},
-        sessions::{self, AckLayout},
-    },
+    writes::push::{self, DecodedBatch},
 };
-use lineate_types::limits;
 use prost::Name;
-use tonic::{Code, Status, Streaming, server::Grpc};
-use tower::service_fn;
+use tonic::{Code, Request, Status, Streaming};
 
-use super::{encoded::EncodedReplies, messages};
+use super::messages;
 
 /// The view and the session of a push.
 struct Target {
     app: App,
     pusher: Pusher,
     session: Option<Session>,
-    layout: AckLayout,
 }
 
-/// Answers the request of a push, which was admitted.
-pub(super) async fn answer(Extension(app): Extension<App>, request: Request) -> Response {
-    let push = service_fn(move |request: tonic::Request<Streaming<PushRequest>>| {
-        let requests = messages::streamed(request, PushRequest::full_name).into_inner();
-        std::future::ready(Ok::<_, Status>(tonic::Response::new(acks(app.clone(), requests))))
-    });
-    let most = Some(limits::MESSAGE_BYTES);
-    let mut grpc = Grpc::new(EncodedReplies::new()).apply_max_message_size_config(most, most);
-    grpc.streaming(push, request).await.map(Body::new)
-}
-
-/// The encoded answers to a push. The stream ends with the first batch that is rejected.
-fn acks(app: App, requests: Events<PushRequest>) -> Events<Vec<u8>> {
+/// The answers to a push. The stream ends with the first batch that is rejected.
+pub(super) fn acks(app: App, request: Request<Streaming<PushRequest>>) -> Events<PushAck> {
+    let requests = messages::streamed(request, PushRequest::full_name).into_inner();
     let opened = futures::stream::once(async move {
         match open(app, requests).await {
             Ok((target, batches)) => answers(target, batches),
@@ -66,26 +50,20 @@ async fn open(app: App, mut requests: Events<PushRequest>) -> Result<(Target, Ev
     let reading = Reading { columns: first.columns, is_strict: first.strict };
     let options = parse::file_options(first.file_options)?;
     let pusher = push::open(&app, &first.view, &reading)?.with_options(&options, first.allow_absent);
-    let pusher = push::with_past(&app, pusher, &first.past).await?;
-    let (session_id, layout) = sessions::session_of(first.session.unwrap_or_default().session_id);
-    let session = first.session.map(|session| Session { session_id, ..session });
-    Ok((Target { app, pusher, session, layout }, requests))
+    let pusher = push::with_past(&app, pusher, &first.past)?;
+    Ok((Target { app, pusher, session: first.session }, requests))
 }
 
-fn answers(target: Target, requests: Events<PushRequest>) -> Events<Vec<u8>> {
-    let Target { app, pusher, session, layout } = target;
-    let batches = requests.map(move |request| decode(session, layout, request));
+fn answers(target: Target, requests: Events<PushRequest>) -> Events<PushAck> {
+    let Target { app, pusher, session } = target;
+    let batches = requests.map(move |request| decode(session, request));
     paced(batches, |batches| push::write_stream(app, pusher, batches, session.is_some()))
 }
 
 /// Arrow batches up to this size are decoded on the serving thread.
 const SMALL_BYTES: usize = 16 * 1024;
 
-async fn decode(
-    session: Option<Session>,
-    layout: AckLayout,
-    request: Result<PushRequest, Status>,
-) -> Result<DecodedBatch> {
+async fn decode(session: Option<Session>, request: Result<PushRequest, Status>) -> Result<DecodedBatch> {
     let batch = match request {
         Ok(PushRequest { request: Some(Step::Batch(batch)) }) => batch,
         Ok(_) => {
@@ -109,7 +87,7 @@ async fn decode(
         }),
         None => return Err(Error::Invalid("a batch has no rows".into())),
     };
-    Ok(DecodedBatch { sequence, layout, rows, rows_before: first_row.saturating_sub(1), position })
+    Ok(DecodedBatch { sequence, rows, rows_before: first_row.saturating_sub(1), position })
 }
 
 /// Decodes a batch on another thread. Many long ones can be decoded at once, and any can be compressed, so each reserves the limit.

@@ -22,4 +22,3 @@ mod served;
 mod sql;
 mod uploads;
 mod vanished;
-mod writers;

@@ -7,24 +7,21 @@ use arrow::{
     compute::cast,
     datatypes::{DataType, Int64Type},
 };
-use arrow_flight::{
-    FlightClient, FlightDescriptor, FlightInfo, Ticket, flight_service_client::FlightServiceClient,
-};
+use arrow_flight::{FlightDescriptor, FlightInfo, flight_service_client::FlightServiceClient};
 use futures::{StreamExt, TryStreamExt, channel::mpsc, stream};
 use lineate_client::Client;
 use lineate_proto::{
     KEEP_ALIVE,
-    v1::{CreateDatasetRequest, DatasetTicket, datasets_client::DatasetsClient, push_batch::Rows},
+    v1::{CreateDatasetRequest, datasets_client::DatasetsClient, push_batch::Rows},
 };
 use lineate_server::Bounds;
 use lineate_types::limits;
-use prost::Message;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
 };
-use tonic::{Code, Request, transport::Endpoint};
+use tonic::{Code, Request};
 
 use crate::served::{DEADLINE, Served, connect, lines, push};
 
@@ -180,33 +177,6 @@ async fn the_parts_of_a_large_training_set_come_in_order() {
         column.as_primitive::<Int64Type>().values().to_vec()
     });
     assert!(numbers.eq(0..LABELS));
-
-    // The client of format 2 has these settings, and cannot read one endpoint while another is open.
-    let endpoint = Endpoint::from_shared(format!("http://{}", served.address)).expect("an address");
-    let endpoint = endpoint.user_agent("lineate/0.1.0").expect("a header").http2_adaptive_window(true);
-    let mut client = FlightClient::new(endpoint.connect().await.expect("connects"));
-    let descriptor = FlightDescriptor::new_path(vec!["dataset".into(), "large".into()]);
-    let info = client.get_flight_info(descriptor).await.expect("tells");
-    let [only] = info.endpoint.as_slice() else { panic!("{:?}", info.endpoint) };
-    let rows = client.do_get(only.ticket.clone().expect("a ticket")).await.expect("begins");
-    let rows: Vec<RecordBatch> =
-        timeout(DEADLINE, rows.try_collect()).await.expect("in time").expect("reads");
-    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), LABELS as usize);
-    served.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_ticket_of_an_earlier_release_returns_a_whole_file() {
-    let served = Served::start(Bounds::default()).await;
-    let info = large(&served).await;
-    let ticket = info.endpoint[0].ticket.as_ref().expect("a ticket");
-    let ticket = DatasetTicket::decode(ticket.ticket.as_ref()).expect("a part of a training set");
-    let ticket = DatasetTicket { first_row: 0, rows: 0, files: 0, ..ticket };
-    let mut client = FlightClient::new(served.channel.clone());
-    let rows = client.do_get(Ticket::new(ticket.encode_to_vec())).await.expect("begins");
-    let rows: Vec<RecordBatch> =
-        timeout(DEADLINE, rows.try_collect()).await.expect("in time").expect("reads");
-    assert_eq!(rows.iter().map(RecordBatch::num_rows).sum::<usize>(), 32_768);
     served.stop().await;
 }
 

@@ -6,8 +6,9 @@ use futures::TryStreamExt;
 use lineate_client::{Client, UploadSource};
 use lineate_evidence::SigningOptions;
 use lineate_proto::v1::{
-    CollectRequest, CreateDatasetRequest, DefinitionFile, EvidencePart, IngestFile, IngestRequest, Progress,
-    RecallRequest, RemoveRequest, ledger_client::LedgerClient, lineage_client::LineageClient,
+    CollectRequest, CreateDatasetRequest, DefinitionFile, DiffRequest, EvidencePart, IngestFile,
+    IngestRequest, Progress, RecallRequest, RemoveRequest, ledger_client::LedgerClient,
+    lineage_client::LineageClient,
 };
 use lineate_server::{Bounds, Embedded};
 
@@ -98,10 +99,12 @@ async fn a_diff_counts_records_and_labels() {
     let (served, client) = shop().await;
     create_dataset(&served, &client, "s2").await;
     let (mut steps, other) = (Vec::new(), "dataset:labels@v2");
-    let diff = client.diff_with_progress(DATASET, other, |step| steps.push(step)).await.expect("compares");
+    let diff = client.diff(DATASET, other, |step| steps.push(step)).await.expect("compares");
     assert_eq!(phases(&steps), ["finding records", "comparing labels"]);
     assert_eq!(steps.last().map(|step| (step.done, step.total)), Some((2, Some(2))));
-    assert_eq!(diff.changed, client.diff(DATASET, other).await.expect("compares").changed);
+    let request = DiffRequest { left: DATASET.into(), right: other.into() };
+    let at_once = LineageClient::new(served.channel.clone()).diff(request).await.expect("compares");
+    assert_eq!(diff.changed, at_once.into_inner().changed);
     drop(client);
     served.stop().await;
 }
@@ -138,7 +141,7 @@ async fn opening_a_store_reports_the_entries_that_are_replayed() {
     let note: fn(Progress) = |step| STEPS.lock().expect("is not poisoned").push(step);
     let directory = tempfile::tempdir().expect("a directory");
     let signing = SigningOptions::default();
-    let opening = Embedded::open(directory.path().join("store"), true, &signing, None, None, note);
+    let opening = Embedded::open(directory.path().join("store"), true, &signing, None, None, note, None);
     opening.await.expect("opens").close().await.expect("closes");
     let steps = STEPS.lock().expect("is not poisoned").clone();
     assert_eq!(phases(&steps), ["replaying the log", ""]);

@@ -84,7 +84,15 @@ pub fn running_work(app: &App) -> Vec<lineate_node::RunningWork> {
 /// The process cannot start a thread.
 pub async fn health(app: &App) -> Result<HealthReply> {
     let health = app.health().await?;
+    let supported_level = members::supported_level(app.node());
+    // A single server has no other node to wait for, even if a full disk has kept it from raising the level.
+    let common_level = match app.network() {
+        Some(_) => app.node().meta().read().level().0,
+        None => supported_level,
+    };
     Ok(HealthReply {
+        supported_level,
+        common_level,
         reads: health.reads(),
         writes: health.writes(),
         state: health.state.as_str().to_owned(),

@@ -57,8 +57,6 @@ pub(super) const FIGURES: &[Figure] = figures![
     Number "ledger_entries" "Entries of the ledger" |reading| reading.status.ledger_entries;
     Number "long_requests" "Loads, training sets and other long requests in progress" |reading| reading.long_requests;
     Number "leads" "Whether this node leads the log of the store" |reading| reading.status.log.leads.into();
-    Number "groups" "Deprecated: the Raft groups of the store, which has one" |_| 1;
-    Number "groups_led" "Deprecated name of leads" |reading| reading.status.log.leads.into();
     Number "term" "The Raft term, which each election increments" |reading| reading.status.log.term;
     Count "elections_won" "How often this node became the leader" |reading| reading.status.log.elections_won;
     Number "unapplied_entries" "Committed log entries that this node has not applied" unapplied_entries;

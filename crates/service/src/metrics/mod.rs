@@ -61,8 +61,7 @@ pub struct Metrics {
     in_flight: Gauge,
     otlp_requests: otlp::Counter<u64>,
     otlp_seconds: otlp::Histogram<f64>,
-    /// Under its name, and under that of format 2.
-    otlp_in_flight: [otlp::UpDownCounter<i64>; 2],
+    otlp_in_flight: otlp::UpDownCounter<i64>,
     rows_in: Count,
     rows_out: Count,
     lookups: Count,
@@ -121,7 +120,6 @@ impl Metrics {
         });
         let in_flight = Gauge::default();
         registry.register("requests_in_flight", "Requests in flight", in_flight.clone());
-        registry.register("requests_under_way", "Deprecated name of requests_in_flight", in_flight.clone());
         let mut count = |name, help| Count::register(&mut registry, &meter, name, help);
         let rows_in = count("rows_written", "Rows acknowledged, streamed and loaded");
         let rows_out = count("rows_read", "Rows of training sets sent");
@@ -136,8 +134,7 @@ impl Metrics {
             in_flight,
             otlp_requests: meter.u64_counter("lineate.requests").build(),
             otlp_seconds: meter.f64_histogram("lineate.request_duration").with_unit("s").build(),
-            otlp_in_flight: ["lineate.requests_in_flight", "lineate.requests_under_way"]
-                .map(|name| meter.i64_up_down_counter(name).build()),
+            otlp_in_flight: meter.i64_up_down_counter("lineate.requests_in_flight").build(),
             rows_in,
             rows_out,
             lookups,
@@ -178,7 +175,7 @@ impl Metrics {
     /// Times a request that arrived at `started`.
     pub fn time(&self, method: &'static str, started: Instant) -> Timer<'_> {
         self.in_flight.inc();
-        self.otlp_in_flight.iter().for_each(|count| count.add(1, &[]));
+        self.otlp_in_flight.add(1, &[]);
         Timer { metrics: self, method, started, code: Cow::Borrowed("cancelled") }
     }
 
@@ -250,7 +247,7 @@ impl Drop for Timer<'_> {
         let of_method = KeyValue::new("method", method);
         let of_code = KeyValue::new("code", code.clone());
         self.metrics.in_flight.dec();
-        self.metrics.otlp_in_flight.iter().for_each(|count| count.add(-1, &[]));
+        self.metrics.otlp_in_flight.add(-1, &[]);
         self.metrics.otlp_seconds.record(seconds, std::slice::from_ref(&of_method));
         self.metrics.otlp_requests.add(1, &[of_method, of_code]);
         let mut lookups = self.metrics.lookups_answered.iter();
@@ -286,7 +283,6 @@ mod tests {
         let mut text = String::new();
         encode(&mut text, &Metrics::new().registry).expect("a string takes it");
         let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-        let types = types.filter(|(name, _)| !text.contains(&format!("# HELP {name} Deprecated")));
         let (page, mut known) = (read("docs/reference/metrics.md"), Vec::new());
         for (name, kind) in types {
             let suffixes: &[&str] = match kind {

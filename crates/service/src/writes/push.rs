@@ -11,10 +11,10 @@ use lineate_node::{
 use lineate_proto::v1::{self, PushAck, notice::Kind};
 use lineate_state::Refusal;
 use lineate_types::{
-    FileOptions, Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
+    Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
 };
 
-use super::{governed, sessions::AckLayout, sourced};
+use super::{governed, sourced};
 use crate::{
     App, Error, Result, blocking, catalog,
     messages::{self, parse},
@@ -31,8 +31,6 @@ const IN_FLIGHT: usize = 8;
 pub struct DecodedBatch {
     /// Its number in the push.
     pub sequence: u64,
-    /// How it is acknowledged.
-    pub layout: AckLayout,
     /// Its rows.
     pub rows: InputRows,
     /// How many rows the caller sent before it. Errors count from there.
@@ -68,11 +66,11 @@ pub fn open_view(
 /// Gives a push the `past` of its request, which is empty if the view decides.
 ///
 /// # Errors
-/// It is neither `keep` nor `restate`, the view cannot keep the past, or a node runs an earlier release.
-pub async fn with_past(app: &App, pusher: Pusher, past: &str) -> Result<Pusher> {
+/// It is neither `keep` nor `restate`, or the view cannot keep the past.
+pub fn with_past(app: &App, pusher: Pusher, past: &str) -> Result<Pusher> {
     let past = parse::past(past)?;
     if let Some((view, past)) = pusher.view().zip(past) {
-        app.node().writes().check_past(view, past).await?;
+        app.node().writes().check_past(view, past)?;
     }
     Ok(pusher.with_past(past))
 }
@@ -84,7 +82,7 @@ pub fn write_stream<Decoding>(
     pusher: Pusher,
     batches: impl Stream<Item = Decoding> + Send + 'static,
     is_session: bool,
-) -> Events<Vec<u8>>
+) -> Events<PushAck>
 where
     Decoding: Future<Output = Result<DecodedBatch>> + Send + 'static,
 {
@@ -92,23 +90,23 @@ where
     let preparing = batches.map(move |decoding| {
         let (preparer, app) = (preparer.for_next_batch(), comparer.clone());
         async move {
-            let DecodedBatch { sequence, layout, rows, rows_before, position } = decoding.await?;
+            let DecodedBatch { sequence, rows, rows_before, position } = decoding.await?;
             let push = preparer.prepare(rows, rows_before, position).await?;
             check_sourced(&app, &preparer, &push)?;
-            Ok(((sequence, layout, redefined(&app, &preparer, &push).await?), push))
+            Ok(((sequence, redefined(&app, &preparer, &push).await?), push))
         }
     });
     let in_flight = if is_session { IN_FLIGHT } else { 1 };
     let (mut sent, mut sent_warnings) = (SentNotices(BTreeSet::new()), SentNotices(BTreeSet::new()));
     let acks =
         in_order(preparing.buffered(READY_AHEAD), app.clone(), pusher, in_flight).map(move |written| {
-            let ((sequence, layout, warnings), Written { commit_time, rows, repeated, notices }) = written?;
+            let ((sequence, warnings), Written { commit_time, rows, repeated, notices }) = written?;
             app.metrics().rows_written(if repeated { 0 } else { rows });
             let (commit_time_us, notices) = (
                 app.time_us(commit_time),
                 all_notices(sent.retain_unsent(notices), sent_warnings.retain_unsent(warnings)),
             );
-            Ok(layout.encode(&PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices }))
+            Ok(PushAck { sequence, rows, duplicate: repeated, commit_time_us, notices })
         });
     acks.boxed()
 }
@@ -125,27 +123,12 @@ pub async fn write_batch(app: &App, pusher: &Pusher, rows: InputRows, before: u6
     Ok(written.rows)
 }
 
-/// Writes JSON objects, one a line, as one atomic batch. With an idempotency key, the same caller can send the same rows to the same view
-/// again, and they are written once.
+/// Writes JSON objects, one a line, as one atomic batch of a push to this view. With an idempotency key, the same caller can send the same
+/// rows to the same view again, and they are written once.
 ///
 /// # Errors
 /// A row does not fit, the caller lacks the role, or the key was used for other rows.
 pub async fn write_lines(
-    app: &App,
-    view: &str,
-    (reading, allows_absent): (&api::Reading, bool),
-    lines: Bytes,
-    key: Option<&[u8]>,
-) -> Result<PushAck> {
-    let pusher = open(app, view, reading)?.with_options(&FileOptions::default(), allows_absent);
-    write_lines_with(app, view, &pusher, lines, key).await
-}
-
-/// Like [`write_lines`], with a push to this view that is open already.
-///
-/// # Errors
-/// Those of [`write_lines`].
-pub async fn write_lines_with(
     app: &App,
     view: &str,
     pusher: &Pusher,

@@ -40,8 +40,6 @@ const SETTINGS: [&str; 20] = [
     "python",
     "oidc",
 ];
-/// Settings of format 2 that have no effect any more. They are accepted, but not suggested.
-const RETIRED: [&str; 1] = ["shards"];
 const TLS: [&str; 3] = ["certificate", "key", "authority"];
 const BOUNDS: [&str; 5] = ["connections", "idle_timeout", "send_timeout", "query_timeout", "drain_timeout"];
 const CLUSTER: [&str; 7] =
@@ -66,9 +64,6 @@ pub(super) struct File {
     pub(super) insecure: Option<bool>,
     /// Host names by which clients reach the server before the first grant. In `LINEATE_ALLOWED_HOSTS`, commas separate them.
     pub(super) allowed_hosts: Vec<Host>,
-    /// Has no effect.
-    #[cfg_attr(test, schemars(extend("deprecated" = true)))]
-    pub(super) shards: Option<u16>,
     /// Certificates.
     pub(super) tls: Tls,
     /// Memory for the rows from which lookups are answered: about 550 bytes for an entity with 50 numbers, and the process takes more. If
@@ -87,7 +82,9 @@ pub(super) struct File {
     pub(super) training_set_retention: Option<Wait>,
     /// With `false`, promotion gates accept versions that learned from withdrawn rows or were evaluated on other feature definitions,
     /// MLflow's clients can go around a gated alias,
-    /// callers can write to `check_results`, and evidence has hashes that confirm a guess of erased rows. Use the same value on all nodes. Default: `true`.
+    /// callers can write to `check_results`, and evidence has hashes that confirm a guess of erased rows. The reports of `withdraw` and
+    /// `erase` then name records of projects that the caller cannot read. Approvers are needed either way.
+    /// Use the same value on all nodes. Default: `true`.
     pub(super) protect_records: Option<bool>,
     /// Limits and timeouts of connections.
     pub(super) bounds: Bounds,
@@ -294,7 +291,7 @@ fn from_yaml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
 fn parse(text: &str) -> Result<File, String> {
     let settings: Option<BTreeMap<String, Value>> = from_yaml(text)?;
     let Some(settings) = settings else { return Ok(File::default()) };
-    check("", settings.keys().filter(|key| !RETIRED.contains(&key.as_str())), &SETTINGS)?;
+    check("", settings.keys(), &SETTINGS)?;
     for (section, known) in [
         ("tls", &TLS[..]),
         ("bounds", &BOUNDS[..]),

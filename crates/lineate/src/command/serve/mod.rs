@@ -19,7 +19,7 @@ use lineate_sources::Sources;
 use lineate_storage::is_world_accessible;
 use serde_json::{Value, json};
 
-use super::{OPENING, Outcome, init, signals};
+use super::{OPENING, Outcome, signals};
 use crate::{
     cli::Global,
     error::Error,
@@ -129,9 +129,6 @@ async fn serve(
     output: &mut Output,
     announce: impl FnOnce(Serving, &mut Output) -> Result<(), Error>,
 ) -> Result<Outcome, Error> {
-    if settings.has_shards {
-        init::warn_of_shards("the setting `shards` (LINEATE_SHARDS)", output.format());
-    }
     let telemetry = telemetry::start(&settings.telemetry)?;
     let data_dir = settings.serve.data_dir.clone();
     let directory = data_dir.display().to_string();

@@ -2,7 +2,7 @@
 
 mod definition;
 mod fields;
-mod format_2;
+mod named_hashes;
 mod node;
 mod run;
 

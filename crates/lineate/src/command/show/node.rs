@@ -15,7 +15,9 @@ use serde_json::{Map, Value, json};
 
 use super::{
     super::{approve, check, diff},
-    fields, format_2, run,
+    fields,
+    named_hashes::with_named_hashes,
+    run,
 };
 use crate::{
     error::Error,
@@ -161,7 +163,7 @@ impl Report for Shown {
         let edges = detail.edges.iter().map(|edge| json!({"to": edge.to, "role": edge.role}));
         let related = self.related.iter().map(|(node, fields)| {
             let mut document = diff::node(node);
-            document["fields"] = format_2::with_old_fields(&node.kind, fields);
+            document["fields"] = with_named_hashes(&node.kind, fields);
             document
         });
         let moves = detail.moves.iter().map(|moved| {
@@ -175,7 +177,7 @@ impl Report for Shown {
             })
         });
         let own = detail.node.as_ref().zip(self.fields.as_ref());
-        document["fields"] = own.map(|(node, fields)| format_2::with_old_fields(&node.kind, fields)).into();
+        document["fields"] = own.map(|(node, fields)| with_named_hashes(&node.kind, fields)).into();
         document["edges"] = edges.collect();
         document["related"] = related.collect();
         document["related_left_out"] = json!(detail.related_left_out);

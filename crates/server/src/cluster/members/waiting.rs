@@ -14,6 +14,7 @@ use lineate_proto::v1::{
     admin_server::{Admin, AdminServer},
 };
 use lineate_service::{Bounds, Result};
+use lineate_state::level::Level;
 use lineate_storage::Founding;
 use serde_json::json;
 use tonic::{Status, service::Routes};
@@ -85,7 +86,7 @@ grpc_service! {
         fn status(StatusRequest) -> StatusReply = Err(Status::unavailable(WAITING))?;
         fn health(HealthRequest) -> HealthReply = {
             let (state, reasons) = ("not_ready".to_owned(), vec![WAITING.to_owned()]);
-            HealthReply { state, reasons, ..HealthReply::default() }
+            HealthReply { state, reasons, supported_level: Level::SUPPORTED.0, ..HealthReply::default() }
         };
         fn accept_clock(AcceptClockRequest) -> AcceptClockReply = Err(Status::unavailable(WAITING))?;
         fn found_cluster(FoundClusterRequest) -> FoundClusterReply = {
