@@ -16,6 +16,7 @@ use futures::stream::Empty;
 use lineate_harness::Server;
 use lineate_proto::v1::{
     GetBatchEvent, GetBatchRequest, GetFeaturesReply, GetFeaturesRequest, Piece,
+    admin_server::AdminServer,
     entity_column::Values,
     get_features_request::Entities,
     online_server::{Online, OnlineServer},
@@ -27,6 +28,7 @@ use tonic::{
     transport::{self, server::TcpIncoming},
 };
 
+use super::health::OnlyHealth;
 use crate::{Error, Result};
 
 /// What the echo server knows: a reply for each number of entities.
@@ -66,7 +68,10 @@ pub async fn serve(files: &[PathBuf]) -> Result<()> {
     // The builder's own setting is not for listeners brought along. Without it, half of a reply waits 40 ms for an
     // acknowledgement.
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    transport::Server::builder().add_service(OnlineServer::new(echo)).serve_with_incoming(incoming).await?;
+    let services = transport::Server::builder()
+        .add_service(OnlineServer::new(echo))
+        .add_service(AdminServer::new(OnlyHealth));
+    services.serve_with_incoming(incoming).await?;
     Ok(())
 }
 

@@ -51,7 +51,7 @@ impl Client {
     /// client with a project. Also returns those of them that are not defined yet, as `project/name`.
     ///
     /// # Errors
-    /// Those of [`Self::grant_access`], or a server is too old.
+    /// Those of [`Self::grant_access`].
     pub async fn grant_role(
         &self,
         caller: &str,
@@ -60,12 +60,6 @@ impl Client {
         token: GrantToken,
         expires_us: Option<i64>,
     ) -> Result<(Granted, Vec<String>)> {
-        // An older server ignores them. It refuses the role `serve`, but would grant another one for the whole project.
-        if role != GrantedRole::Serve && !services.is_empty() {
-            let why =
-                format!("the role `{role}` is for whole projects; only the role `serve` takes services");
-            return Err(tonic::Status::invalid_argument(why).into());
-        }
         let new = match token {
             GrantToken::Never => None,
             GrantToken::IfMissing if is_signed_in_name(caller) => None,
@@ -97,7 +91,7 @@ impl Client {
     /// Governs a project: its reads are recorded and kept for `keep`, and its writers can no longer remove rows. `None` ends that.
     ///
     /// # Errors
-    /// This client may not do that, there is nothing to end, a server is too old, or it is unavailable.
+    /// This client may not do that, there is nothing to end, or the server is unavailable.
     pub async fn govern(&self, project: &str, keep: Option<DurationUs>) -> Result<GovernReply> {
         let keep_us = keep.map(|keep| keep.0);
         let request =
@@ -146,7 +140,7 @@ impl Client {
     /// all its access was revoked meanwhile.
     ///
     /// # Errors
-    /// There is no such caller or role, a server is too old, or it is unavailable.
+    /// There is no such caller or role, or the server is unavailable.
     pub async fn revoke_role(&self, caller: &str, project: &str) -> Result<Option<Caller>> {
         let request =
             RevokeRoleRequest { caller: caller.to_owned(), project: project.to_owned(), position: None };

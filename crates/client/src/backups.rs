@@ -50,25 +50,12 @@ impl Client {
         }
     }
 
-    /// Returns what was ever erased from the store.
+    /// Returns what was ever erased from the store. Then follow, as the manifest of a backup lists them: the second keys by which events
+    /// were found, the keys that wait for a sweep, and those erased for good.
     ///
     /// # Errors
     /// The caller may not back up the store, or no server is available.
-    pub async fn erased(&self) -> Result<Erased> {
-        Ok(self.erased_with_second_keys().await?.0)
-    }
-
-    /// Like [`Client::erased`], and also returns the second keys by which events were found, as the manifest of a backup lists them.
-    ///
-    /// # Errors
-    /// Those of [`Client::erased`].
-    pub async fn erased_with_second_keys(&self) -> Result<(Erased, Vec<String>)> {
-        let (erased, second_keys, ..) = self.erased_and_waiting().await?;
-        Ok((erased, second_keys))
-    }
-
-    /// Like [`Client::erased_with_second_keys`], followed by the keys that wait for a sweep, and those erased for good.
-    pub async fn erased_and_waiting(&self) -> Result<(Erased, Vec<String>, Vec<String>, Vec<String>)> {
+    pub async fn erased(&self) -> Result<(Erased, Vec<String>, Vec<String>, Vec<String>)> {
         let list = || async {
             let request = ListErasedRequest { knows_waiting_keys: true, knows_exclusions: true };
             service!(self, backups_client::BackupsClient).list_erased(request).await

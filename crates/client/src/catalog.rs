@@ -6,10 +6,10 @@ use lineate_proto::v1::{
 };
 
 use crate::{
-    Client, Error, Result,
+    Client, Result,
     change::Change,
     connect::service,
-    work::{follow_again_if_known, follow_if_known},
+    work::{follow, follow_again},
 };
 
 impl Client {
@@ -28,7 +28,7 @@ impl Client {
             .await
     }
 
-    /// Like [`Self::plan`], with progress if the server reports it.
+    /// Like [`Self::plan`], but reports progress, and can take any time.
     ///
     /// # Errors
     /// Those of [`Self::plan`].
@@ -37,85 +37,70 @@ impl Client {
         files: Vec<DefinitionFile>,
         on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
-        match self.follow_plan(&files, false, on_progress).await? {
-            Some(plan) => Ok(plan),
-            None => self.plan(files).await,
-        }
+        self.follow_plan(&files, false, on_progress).await
     }
 
     /// Like [`Self::plan_with_progress`], but the definitions that a correction could affect get a version with the latest revision.
     ///
     /// # Errors
-    /// Those of [`Self::plan`], or a node does not know that revision.
+    /// Those of [`Self::plan`].
     pub async fn plan_upgrade(
         &self,
         files: Vec<DefinitionFile>,
         on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
-        let planned = self.follow_plan(&files, true, on_progress).await?;
-        planned.filter(|plan| plan.latest_revision > 0).ok_or_else(|| {
-            Error::from(tonic::Status::failed_precondition(
-                "the server knows no revisions; upgrade all nodes before the definitions",
-            ))
-        })
+        self.follow_plan(&files, true, on_progress).await
     }
 
     /// Applies what [`Self::plan_upgrade`] plans. `confirmed` is that plan, if its changed answers are accepted.
     ///
     /// # Errors
-    /// Those of [`Self::plan_upgrade`] and [`Self::apply_confirmed`].
+    /// Those of [`Self::plan_upgrade`] and [`Self::apply_with_progress`].
     pub async fn apply_upgrade(
         &self,
         files: Vec<DefinitionFile>,
         confirmed: Option<&Plan>,
-        mut on_progress: impl FnMut(Progress),
+        on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
-        if confirmed.is_none() {
-            // An older server would apply the files without upgrading them.
-            self.plan_upgrade(files.clone(), &mut on_progress).await?;
-        }
         self.follow_apply(files, confirmed, true, on_progress).await
     }
 
-    /// Returns `None` if the server reports no progress.
     async fn follow_plan(
         &self,
         files: &[DefinitionFile],
         upgrade: bool,
         on_progress: impl FnMut(Progress),
-    ) -> Result<Option<Plan>> {
+    ) -> Result<Plan> {
         let call = || {
             let mut catalog = service!(self, catalog_client::CatalogClient);
             let request =
                 ApplyRequest { files: files.to_vec(), plan_only: true, upgrade, ..ApplyRequest::default() };
             async move { catalog.plan_with_progress(request).await }
         };
-        follow_again_if_known(&self.retry(), call, on_progress).await
+        follow_again(&self.retry(), call, on_progress).await
     }
 
     /// Applies definitions as one change and returns what changed.
     ///
     /// # Errors
     /// A file is not valid, the server is unavailable, or live services would answer differently: that takes
-    /// [`Self::apply_confirmed`].
+    /// [`Self::apply_with_progress`].
     pub async fn apply(&self, files: Vec<DefinitionFile>) -> Result<Plan> {
-        self.send_definitions(ApplyRequest { files, ..ApplyRequest::default() }).await
+        let request = ApplyRequest { files, ..ApplyRequest::default() };
+        Change::new(self, "apply", &request)?
+            .send(|attempt, position| {
+                let mut catalog = service!(attempt, catalog_client::CatalogClient);
+                let request = ApplyRequest { position, ..request.clone() };
+                async move { catalog.apply(request).await }
+            })
+            .await
     }
 
-    /// Applies definitions after their plan was confirmed, also if live services answer differently because of it.
+    /// Like [`Self::apply`]. If the plan is given as `confirmed`, live services may answer differently because of it. Reports progress, and
+    /// can take any time: new aggregates by a second key wait for a copy of their events.
     ///
     /// # Errors
-    /// As [`Self::apply`], or the definitions in the store changed since the plan was made.
-    pub async fn apply_confirmed(&self, files: Vec<DefinitionFile>, confirmed: &Plan) -> Result<Plan> {
-        let confirmed_version = Some(confirmed.catalog_version);
-        self.send_definitions(ApplyRequest { files, confirmed_version, ..ApplyRequest::default() }).await
-    }
-
-    /// Like [`Self::apply`], or like [`Self::apply_confirmed`] if a plan is given. Reports progress, and can take any time: new aggregates
-    /// by a second key wait for a copy of their events. Older servers report none.
-    ///
-    /// # Errors
-    /// Those of [`Self::apply_confirmed`].
+    /// Those of [`Self::apply`], or the definitions in the store changed since the plan was made.
     pub async fn apply_with_progress(
         &self,
         files: Vec<DefinitionFile>,
@@ -138,18 +123,11 @@ impl Client {
         loop {
             request.position = change.position().await?;
             let mut catalog = service!(self, catalog_client::CatalogClient);
-            match follow_if_known(catalog.apply_with_progress(request.clone()), &mut on_progress).await {
-                Ok(Some(plan)) => return Ok(plan),
-                Ok(None) => break,
+            match follow(catalog.apply_with_progress(request.clone()), &mut on_progress).await {
+                Ok(plan) => return Ok(plan),
                 Err(error) => change.again(error, &mut []).await?,
             }
         }
-        // With the same position, so that it takes effect once even if an earlier attempt reached a newer node.
-        send_apply(change.with_one_answer(), request).await
-    }
-
-    async fn send_definitions(&self, request: ApplyRequest) -> Result<Plan> {
-        send_apply(Change::new(self, "apply", &request)?, request).await
     }
 
     /// Lists the definitions of a project, or of all projects if `project` is empty.
@@ -170,7 +148,7 @@ impl Client {
     /// that of this client is searched, or all if it has none.
     ///
     /// # Errors
-    /// The request is invalid, or the server is unavailable or too old.
+    /// The request is invalid, or the server is unavailable.
     pub async fn search(&self, request: SearchRequest) -> Result<SearchReply> {
         self.retry()
             .read(|attempt| {
@@ -189,7 +167,7 @@ impl Client {
         self.describe_column(node, "").await
     }
 
-    /// Describes a view, and what one of its keys or features depends on. A server before 0.8 leaves out `column_trace`.
+    /// Describes a view, and what one of its keys or features depends on.
     ///
     /// # Errors
     /// The view or the column does not exist, or the server is unavailable.
@@ -218,14 +196,4 @@ impl Client {
             })
             .await
     }
-}
-
-async fn send_apply(change: Change<'_>, request: ApplyRequest) -> Result<Plan> {
-    change
-        .send(|attempt, position| {
-            let mut catalog = service!(attempt, catalog_client::CatalogClient);
-            let request = ApplyRequest { position, ..request.clone() };
-            async move { catalog.apply(request).await }
-        })
-        .await
 }

@@ -107,12 +107,6 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// Undoes [`Self::streamed`]. The timeout starts now, because earlier attempts could take any time.
-    pub(crate) fn with_one_answer(mut self) -> Self {
-        self.failures = self.client.retry().begin_in_time();
-        self
-    }
-
     /// Marks the change as idempotent.
     pub(crate) fn idempotent(mut self) -> Self {
         self.is_idempotent = true;

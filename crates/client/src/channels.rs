@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tonic::transport::Channel;
 
-use crate::hints::Hints;
+use crate::{hints::Hints, release::ReleaseCheck};
 
 /// The connections to one node.
 #[derive(Debug, Clone)]
@@ -25,6 +25,7 @@ pub(crate) struct Channels {
     in_use: AtomicUsize,
     /// Which of them to ask for lookups.
     pub(crate) hints: Hints,
+    pub(crate) release: ReleaseCheck,
 }
 
 /// The node that a request goes to. It counts up with each failover, so a later choice of the same node is a different value.
@@ -40,9 +41,9 @@ impl NodeChoice {
 
 impl Channels {
     /// `first` is the position of the node to use first. There must be at least one.
-    pub(crate) fn new(all: Vec<Connections>, first: usize) -> Self {
+    pub(crate) fn new(all: Vec<Connections>, first: usize, release: ReleaseCheck) -> Self {
         let hints = Hints::new(all.len());
-        Self { all, in_use: AtomicUsize::new(first), hints }
+        Self { all, in_use: AtomicUsize::new(first), hints, release }
     }
 
     /// Whether there is only one node.
@@ -96,7 +97,8 @@ mod tests {
     #[tokio::test]
     async fn requests_that_fail_together_fail_over_once() {
         let main = Channel::from_static("http://nowhere").connect_lazy();
-        let channels = Channels::new(vec![Connections { bulk: main.clone(), main }; 2], 0);
+        let channels =
+            Channels::new(vec![Connections { bulk: main.clone(), main }; 2], 0, ReleaseCheck::passed());
         let (first, second) = (channels.current(), channels.current());
         channels.leave(first);
         let next = channels.current();

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use hyper_util::rt::TokioIo;
-use lineate_proto::v1::{HealthRequest, admin_client::AdminClient};
+use lineate_proto::v1::{HealthReply, HealthRequest, admin_client::AdminClient};
 use lineate_types::{Name, limits};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -24,6 +24,7 @@ use crate::{
     change::Sessions,
     channels::{Channels, Connections, NodeChoice},
     online::Schemas,
+    release::{CheckedChannel, ReleaseCheck},
     retry::Retry,
     route::{Keepalive, Route, tuned},
     token::Credentials,
@@ -55,18 +56,25 @@ pub struct ConnectOptions {
     pub token: Option<Token>,
 }
 
-/// A channel that sends the token of the client.
-pub(crate) type Authorized = InterceptedService<Channel, Credentials>;
+/// A channel that sends the token of the client, and refuses a server that is too old.
+pub(crate) type Authorized = InterceptedService<CheckedChannel, Credentials>;
+
+/// A connection on which a server has answered.
+struct Answered {
+    channel: Channel,
+    /// `None` if the answer was an error.
+    health: Option<HealthReply>,
+}
 
 /// Connects, and waits for a first answer.
-async fn answering(route: &Route) -> Result<Channel> {
+async fn answering(route: &Route) -> Result<Answered> {
     let channel = route.connect().await?;
     // The operating system accepts connections also for a process that is stopped. Any answer will do: if it is an
     // error, the first request gets it as well.
     let mut admin = AdminClient::new(channel.clone());
     match timeout(ANSWER_TIMEOUT, admin.health(HealthRequest {})).await {
-        Ok(Ok(_)) => Ok(channel),
-        Ok(Err(failure)) => route.explain(&failure).await.map_or(Ok(channel), Err),
+        Ok(Ok(health)) => Ok(Answered { channel, health: Some(health.into_inner()) }),
+        Ok(Err(failure)) => route.explain(&failure).await.map_or(Ok(Answered { channel, health: None }), Err),
         Err(_) => Err(Error::Silent { address: route.address.clone(), waited: ANSWER_TIMEOUT }),
     }
 }
@@ -76,7 +84,7 @@ async fn answering(route: &Route) -> Result<Channel> {
 /// # Errors
 /// If no server answers, returns the error of the first address where something listens, or else of the first address. That one is most
 /// likely to be useful.
-async fn first_answering(routes: &[Route]) -> Result<(usize, Channel)> {
+async fn first_answering(routes: &[Route]) -> Result<(usize, Answered)> {
     let (mut left, mut trying) = (routes.iter().enumerate(), FuturesUnordered::new());
     let mut failure: Option<((bool, usize), Error)> = None;
     loop {
@@ -84,7 +92,7 @@ async fn first_answering(routes: &[Route]) -> Result<(usize, Channel)> {
         let patience = if next.is_some() { HEAD_START } else { Duration::MAX };
         trying.extend(next.map(|(position, route)| async move { (position, answering(route).await) }));
         match timeout(patience, trying.next()).await {
-            Ok(Some((position, Ok(channel)))) => return Ok((position, channel)),
+            Ok(Some((position, Ok(answered)))) => return Ok((position, answered)),
             Ok(Some((position, Err(error)))) => {
                 let rank = (matches!(error, Error::Unreachable { .. }), position);
                 if failure.as_ref().is_none_or(|(first, _)| rank < *first) {
@@ -153,6 +161,8 @@ impl Client {
     /// addresses, separated by commas. If the first one does not answer soon, the others are tried at the same time. The client
     /// stays with the node that answers first, and fails over to the next one when it fails.
     ///
+    /// If the server, or any node of its cluster, is older than this client, all requests fail but those about its status and its members.
+    ///
     /// # Errors
     /// An address or the token is invalid, a file for TLS cannot be used, or no server answers at any of the addresses.
     pub async fn connect_with(address: &str, options: &ConnectOptions) -> Result<Self> {
@@ -168,15 +178,16 @@ impl Client {
         let (first, answered) = first_answering(&main).await?;
         let bulk = routes(Keepalive::PATIENT)?;
         let connections = main.iter().zip(&bulk).enumerate().map(|(position, (main, bulk))| {
-            let main = if position == first { answered.clone() } else { main.connect_lazily() };
+            let main = if position == first { answered.channel.clone() } else { main.connect_lazily() };
             Connections { bulk: if is_lone { main.clone() } else { bulk.connect_lazily() }, main }
         });
-        let channels = Channels::new(connections.collect(), first);
+        let channels =
+            Channels::new(connections.collect(), first, ReleaseCheck::after(answered.health.as_ref()));
         Ok(Self::new(channels, Endpoint::Address(addresses.join(",")), credentials))
     }
 
-    /// A client over connections made by `open`, such as in-memory pipes to a node in this process. The first
-    /// connection is opened with the first request.
+    /// A client of a node in this process, over connections made by `open`, such as in-memory pipes. The first connection is opened with
+    /// the first request.
     pub fn over<Open, Opening, Io>(open: Open) -> Self
     where
         Open: Fn() -> Opening + Send + Sync + 'static,
@@ -190,7 +201,11 @@ impl Client {
         let main = tuned(tonic::transport::Endpoint::from_static("http://embedded"), Keepalive::PATIENT)
             .connect_with_connector_lazy(connector);
         let connections = Connections { bulk: main.clone(), main };
-        Self::new(Channels::new(vec![connections], 0), Endpoint::Embedded, Credentials::default())
+        Self::new(
+            Channels::new(vec![connections], 0, ReleaseCheck::passed()),
+            Endpoint::Embedded,
+            Credentials::default(),
+        )
     }
 
     fn new(channels: Channels, endpoint: Endpoint, credentials: Credentials) -> Self {
@@ -234,7 +249,7 @@ impl Client {
     }
 
     fn authorized(&self, channel: &Channel) -> Authorized {
-        InterceptedService::new(channel.clone(), self.credentials.clone())
+        InterceptedService::new(self.channels.release.guard(channel.clone()), self.credentials.clone())
     }
 
     pub(crate) fn channels(&self) -> &Arc<Channels> {

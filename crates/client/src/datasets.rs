@@ -13,8 +13,8 @@ use arrow::{
 use arrow_flight::{FlightDescriptor, FlightEndpoint, FlightInfo};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_proto::v1::{
-    CreateDatasetRequest, Dataset, DatasetListing, FileOptions, FindLeaksRequest, LeakReport,
-    ListDatasetsRequest, Progress, ShowDatasetRequest, SpineFile, VerifyDatasetRequest, VerifyReport,
+    CreateDatasetRequest, Dataset, DatasetListing, FindLeaksRequest, LeakReport, ListDatasetsRequest,
+    Progress, ShowDatasetRequest, SpineFile, VerifyDatasetRequest, VerifyReport,
 };
 use lineate_types::SPLIT_COLUMN;
 use tokio::task::{JoinHandle, coop};
@@ -33,7 +33,7 @@ pub struct DatasetRows {
     pub schema: SchemaRef,
     /// The number of rows, if the server returned it.
     pub rows: Option<u64>,
-    /// What a query reads, for [`Client::record_query`]. Empty for other rows, and if the server is older.
+    /// What a query reads, for [`Client::record_query`]. Empty for other rows.
     pub inputs: Vec<lineate_proto::v1::RunInput>,
     pub(crate) warnings: Vec<String>,
     batches: Pin<Box<dyn Stream<Item = Result<RecordBatch>> + Send>>,
@@ -83,15 +83,13 @@ impl Client {
     /// As [`Self::create_dataset`], for labels in one or more files, which are read as one table.
     ///
     /// # Errors
-    /// Those of [`Self::create_dataset`], or there are several files and a node runs an earlier release.
+    /// Those of [`Self::create_dataset`].
     pub async fn create_dataset_of_files(
         &self,
         mut request: CreateDatasetRequest,
         mut spine: Vec<Uploaded>,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Dataset> {
-        let of_several = (spine.len() > 1).then(FileOptions::default);
-        self.check_file_options(request.file_options.as_ref().or(of_several.as_ref())).await?;
         // If either name has a project, it applies to both.
         if !request.name.contains('/') {
             request.service = self.reference(&request.service);
@@ -103,15 +101,6 @@ impl Client {
             request.position = change.position().await?;
             name_spine(&mut request, &spine, |file| &file.upload_id);
             match self.create(request.clone(), &mut on_progress).await {
-                // An older server ignores the field.
-                Ok(Dataset { name, version, split, .. }) if split.is_empty() && !request.split.is_empty() => {
-                    let why = "the server is too old to split it; upgrade it";
-                    return Err(Error::answer(format!("{name}@v{version} was created, but {why}")));
-                }
-                Ok(Dataset { name, version, targets, .. }) if targets.len() != request.targets.len() => {
-                    let why = "the server is too old to add its targets; upgrade it";
-                    return Err(Error::answer(format!("{name}@v{version} was created, but {why}")));
-                }
                 Ok(dataset) => return Ok(dataset),
                 Err(error) => change.again(error, &mut spine).await?,
             }

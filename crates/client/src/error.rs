@@ -188,7 +188,8 @@ impl From<tonic::Status> for Error {
         }
         let mut detail = status::to_detail(&refusal);
         if refusal.code() == tonic::Code::Unimplemented && detail.message.is_empty() {
-            detail.message = "the server is too old for this request; upgrade it".to_owned();
+            detail.message =
+                "the server does not know this request; check that it is a server of Lineate".to_owned();
         }
         Self::Refused(Box::new(detail))
     }

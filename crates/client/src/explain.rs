@@ -25,23 +25,11 @@ impl Client {
     }
 
     /// Records the hash of an explanation in the ledger, and returns the files of its archive with their names. A retry records another one.
+    /// The archive has [folded evidence](Self::folded_evidence).
     ///
     /// # Errors
     /// Those of [`Self::explain`], or the caller lacks the role `audit`.
     pub async fn explanation_archive(
-        &self,
-        prediction_id: &str,
-        model: Option<&str>,
-        on_progress: impl FnMut(Progress),
-    ) -> Result<Vec<(String, Vec<u8>)>> {
-        self.archive_with_retries(self.explain_request(prediction_id, model), on_progress).await
-    }
-
-    /// Like [`Self::explanation_archive`], with [folded evidence](Self::folded_evidence).
-    ///
-    /// # Errors
-    /// Those of [`Self::explanation_archive`].
-    pub async fn folded_explanation_archive(
         &self,
         prediction_id: &str,
         model: Option<&str>,
@@ -71,23 +59,11 @@ impl Client {
         }
     }
 
-    /// Streams the predictions that depend on the rows of a load, of a seal, or of a view since a time. The last message has a summary.
+    /// Streams the predictions that depend on the rows of some nodes: loads, seals, or views since a time. The last message has a summary.
     ///
     /// # Errors
-    /// The node has no rows, or the server is unavailable. The stream is not resumed if it fails.
+    /// A node has no rows, or the server is unavailable. The stream is not resumed if it fails.
     pub async fn recall_predictions(
-        &self,
-        node: &str,
-        since_us: Option<i64>,
-    ) -> Result<impl Stream<Item = Result<RecalledPredictions>> + use<>> {
-        self.recall_predictions_of(&[node], since_us).await
-    }
-
-    /// Like [`Self::recall_predictions`], for several nodes together.
-    ///
-    /// # Errors
-    /// Those of [`Self::recall_predictions`], or the server is too old for several nodes.
-    pub async fn recall_predictions_of(
         &self,
         nodes: &[&str],
         since_us: Option<i64>,
@@ -107,20 +83,8 @@ impl Client {
     /// Streams the table of the predictions whose values would have been different without some rows. The last message has a summary.
     ///
     /// # Errors
-    /// Those of [`Self::recall_predictions`], or the server is too old.
+    /// Those of [`Self::recall_predictions`].
     pub async fn changed_predictions(
-        &self,
-        node: &str,
-        since_us: Option<i64>,
-    ) -> Result<impl Stream<Item = Result<ChangedPredictionsPart>> + use<>> {
-        self.changed_predictions_of(&[node], since_us).await
-    }
-
-    /// Like [`Self::changed_predictions`], for several nodes together.
-    ///
-    /// # Errors
-    /// Those of [`Self::recall_predictions_of`].
-    pub async fn changed_predictions_of(
         &self,
         nodes: &[&str],
         since_us: Option<i64>,
@@ -137,15 +101,9 @@ impl Client {
         }
     }
 
-    /// Earlier servers only know the field for a single node.
     fn recall_request(&self, nodes: &[&str], since_us: Option<i64>) -> RecallPredictionsRequest {
-        match nodes {
-            [node] => RecallPredictionsRequest { node: self.node(node), since_us, nodes: Vec::new() },
-            _ => {
-                let nodes = nodes.iter().map(|node| self.node(node)).collect();
-                RecallPredictionsRequest { node: String::new(), since_us, nodes }
-            }
-        }
+        let nodes = nodes.iter().map(|node| self.node(node)).collect();
+        RecallPredictionsRequest { node: String::new(), since_us, nodes }
     }
 
     fn explain_request(&self, prediction_id: &str, model: Option<&str>) -> ExplainRequest {

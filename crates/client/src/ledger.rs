@@ -48,8 +48,7 @@ impl Client {
             .await
     }
 
-    /// Collects everything that is needed to check a node without the server. Returns the files of an archive with their names. Older
-    /// servers report no progress.
+    /// Collects everything that is needed to check a node without the server. Returns the files of an archive with their names.
     ///
     /// # Errors
     /// The node is unknown or has no record, it was made from too much, or the server is unavailable.
@@ -62,7 +61,7 @@ impl Client {
         self.collect_with_retries(node, without_texts, false, on_progress).await
     }
 
-    /// Like [`Self::evidence`], but a large lineage stops at collections, whose ids commit to their members. Older servers send all records.
+    /// Like [`Self::evidence`], but a large lineage stops at collections, whose ids commit to their members.
     ///
     /// # Errors
     /// Those of [`Self::evidence`].

@@ -5,6 +5,7 @@
 //! - requests are retried a limited number of times while a server is unavailable. Changes are requests of a session,
 //!   so that they take effect once however often they are sent;
 //! - every request is bounded: by a timeout, or for a stream of answers by a limit on the silence of the server;
+//! - a server that is older than this client gets only requests about its status and its members;
 //! - the size of messages is limited in both directions.
 //!
 //! Deliberately absent: formatted output and table files (see the binary), and any knowledge of where rows are stored.
@@ -41,6 +42,7 @@ mod preview;
 mod probe;
 mod project;
 mod push;
+mod release;
 mod report;
 mod retry;
 mod route;

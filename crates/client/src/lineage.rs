@@ -12,7 +12,7 @@ use crate::{
     Client, Result,
     change::Change,
     connect::service,
-    work::{follow, follow_again, follow_again_if_known, follow_if_known},
+    work::{follow, follow_again},
 };
 
 impl Client {
@@ -195,7 +195,7 @@ impl Client {
     /// Erases the keys of all waiting requests now, and waits for that. The report has only `left` and `checkpoint`.
     ///
     /// # Errors
-    /// The server is older than 0.18, or unavailable.
+    /// The server is unavailable.
     pub async fn sweep_erasures(&self, on_progress: impl FnMut(Progress)) -> Result<RowErasure> {
         self.sweep(SweepRequest::default(), on_progress).await
     }
@@ -226,7 +226,7 @@ impl Client {
             .await
     }
 
-    /// Compares the rows that a training set has read with their hashes, as far as they have one. `None` if the server is too old for it.
+    /// Compares the rows that a training set has read with their hashes, as far as they have one.
     ///
     /// # Errors
     /// The training set is unknown, or the server is unavailable.
@@ -234,19 +234,19 @@ impl Client {
         &self,
         dataset: &str,
         on_progress: impl FnMut(Progress),
-    ) -> Result<Option<HashedRows>> {
+    ) -> Result<HashedRows> {
         let check = || {
             let request = CheckRowHashesRequest { dataset: self.reference(dataset) };
             let mut hashes = service!(self, row_hashes_client::RowHashesClient);
             async move { hashes.check(request).await }
         };
-        follow_again_if_known(&self.retry(), check, on_progress).await
+        follow_again(&self.retry(), check, on_progress).await
     }
 
     /// Records hashes of the rows that erasures have left of a view without one, so that its training sets can be certified.
     ///
     /// # Errors
-    /// The view is unknown, not all nodes are upgraded, or the server is unavailable.
+    /// The view is unknown, or the server is unavailable.
     pub async fn rehash(&self, view: &str, on_progress: impl FnMut(Progress)) -> Result<HashedRows> {
         let record = || {
             let request = RecordRowHashesRequest { view: self.reference(view) };
@@ -263,10 +263,16 @@ impl Client {
     pub async fn remove(&self, mut request: RemoveRequest) -> Result<Removal> {
         request.node = self.removable(&request.node);
         let change = Change::new(self, "remove", &request)?.planned(request.plan);
-        send_removal(change, request).await
+        change
+            .send(|attempt, position| {
+                let mut lineage = service!(attempt, lineage_client::LineageClient);
+                let request = RemoveRequest { position, ..request.clone() };
+                async move { lineage.remove(request).await }
+            })
+            .await
     }
 
-    /// Like [`Self::remove`], but reports progress, and can take any time. Older servers report none.
+    /// Like [`Self::remove`], but reports progress, and can take any time.
     ///
     /// # Errors
     /// Those of [`Self::remove`], or the server has too many heavy requests.
@@ -280,14 +286,11 @@ impl Client {
         loop {
             request.position = change.position().await?;
             let mut lineage = service!(self, lineage_client::LineageClient);
-            match follow_if_known(lineage.remove_with_progress(request.clone()), &mut on_progress).await {
-                Ok(Some(removal)) => return Ok(removal),
-                Ok(None) => break,
+            match follow(lineage.remove_with_progress(request.clone()), &mut on_progress).await {
+                Ok(removal) => return Ok(removal),
                 Err(error) => change.again(error, &mut []).await?,
             }
         }
-        // With the same position, so that it takes effect once even if an earlier attempt reached a newer node.
-        send_removal(change.with_one_answer(), request).await
     }
 
     /// Retires service versions, or returns which ones would be retired. Fills in the position of the request.
@@ -334,7 +337,7 @@ impl Client {
     /// count for that gate.
     ///
     /// # Errors
-    /// The node is no model version with its number, or the server is unavailable or too old.
+    /// The node is no model version with its number, or the server is unavailable.
     pub async fn approve_for(&self, node: &str, alias: &str, note: &str) -> Result<Approval> {
         let (node, alias, note) = (self.node(node), alias.to_owned(), note.to_owned());
         let request = ApproveForRequest { node, alias, note, position: None };
@@ -364,8 +367,7 @@ impl Client {
             .await
     }
 
-    /// Finds the training sets, columns and models that the rows of a load, or those of a view since a time, would change. Older servers
-    /// report no progress.
+    /// Finds the training sets, columns and models that the rows of a load, or those of a view since a time, would change.
     ///
     /// # Errors
     /// The node is unknown or has no rows, or the server is unavailable.
@@ -376,42 +378,18 @@ impl Client {
         on_progress: impl FnMut(Progress),
     ) -> Result<RecallReply> {
         let request = RecallRequest { node: self.node(node), since_us };
-        let retry = self.retry();
         let call = || {
             let (mut lineage, request) = (service!(self, lineage_client::LineageClient), request.clone());
             async move { lineage.recall_with_progress(request).await }
         };
-        if let Some(reply) = follow_again_if_known(&retry, call, on_progress).await? {
-            return Ok(reply);
-        }
-        retry
-            .read(|attempt| {
-                let mut lineage = service!(attempt, lineage_client::LineageClient);
-                let request = request.clone();
-                async move { lineage.recall(request).await }
-            })
-            .await
+        follow_again(&self.retry(), call, on_progress).await
     }
 
     /// Compares the ancestry of two nodes.
     ///
     /// # Errors
     /// A node is unknown, or the server is unavailable.
-    pub async fn diff(&self, left: &str, right: &str) -> Result<DiffReply> {
-        self.retry()
-            .read(|attempt| {
-                let mut lineage = service!(attempt, lineage_client::LineageClient);
-                let request = DiffRequest { left: self.node(left), right: self.node(right) };
-                async move { lineage.diff(request).await }
-            })
-            .await
-    }
-
-    /// Like [`Self::diff`], with progress if the server reports it.
-    ///
-    /// # Errors
-    /// Those of [`Self::diff`].
-    pub async fn diff_with_progress(
+    pub async fn diff(
         &self,
         left: &str,
         right: &str,
@@ -422,20 +400,6 @@ impl Client {
             let request = DiffRequest { left: self.node(left), right: self.node(right) };
             async move { lineage.diff_with_progress(request).await }
         };
-        match follow_again_if_known(&self.retry(), call, on_progress).await? {
-            Some(reply) => Ok(reply),
-            None => self.diff(left, right).await,
-        }
+        follow_again(&self.retry(), call, on_progress).await
     }
-}
-
-/// Sends a removal as a request with one answer.
-async fn send_removal(change: Change<'_>, request: RemoveRequest) -> Result<Removal> {
-    change
-        .send(|attempt, position| {
-            let mut lineage = service!(attempt, lineage_client::LineageClient);
-            let request = RemoveRequest { position, ..request.clone() };
-            async move { lineage.remove(request).await }
-        })
-        .await
 }

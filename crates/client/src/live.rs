@@ -17,7 +17,7 @@ const MISSED: u32 = 4;
 /// A stream of answers that ends with an error if the server is silent for too long.
 pub(crate) struct Live<T> {
     messages: Streaming<T>,
-    /// The maximum for servers of earlier releases, which send no empty messages.
+    /// The maximum if the server has promised no empty messages.
     longest_silence: Duration,
 }
 

@@ -119,8 +119,7 @@ impl Client {
             known_schema: known.as_ref().map_or(0, |known| known.id),
         };
         if request.encoded_len() > limits::MESSAGE_BYTES {
-            let refusal = tonic::Status::out_of_range("the lookup is too large for this server; split it");
-            return Box::pin(self.large_lookup(&request, refusal.into())).await;
+            return Box::pin(self.large_lookup(&request)).await;
         }
         let lookup = |attempt: Attempt| {
             let (mut online, request) = (service!(attempt, online_client::OnlineClient), request.clone());
@@ -128,7 +127,7 @@ impl Client {
         };
         let (reply, choice) = match self.send_lookup(&request, lookup).await {
             Err(refusal) if is_too_large(&refusal) => {
-                return Box::pin(self.large_lookup(&request, refusal)).await;
+                return Box::pin(self.large_lookup(&request)).await;
             }
             answered => answered?,
         };
@@ -144,9 +143,9 @@ impl Client {
         Ok(Answer { at: request.at_us.map(TimestampUs), ..answer })
     }
 
-    /// Sends a lookup in pieces. Returns `refusal` if the server is too old for that.
-    async fn large_lookup(&self, request: &GetFeaturesRequest, refusal: Error) -> Result<Answer> {
-        let replies = self.replies_in_pieces(request).await?.ok_or(refusal)?;
+    /// Sends a lookup in pieces.
+    async fn large_lookup(&self, request: &GetFeaturesRequest) -> Result<Answer> {
+        let replies = self.replies_in_pieces(request).await?;
         if let Some(first) = replies.first() {
             self.seen_us.fetch_max(first.read_point_us, Ordering::Relaxed);
         }

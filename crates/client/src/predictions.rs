@@ -144,7 +144,7 @@ impl Client {
     /// Writes at most 16,384 predictions to the view `MODEL_predictions`, as one atomic change. The view gets the columns that it lacks.
     ///
     /// # Errors
-    /// The model or the service is unknown, a column is missing or wrong, or the server is unavailable or older than 0.9.
+    /// The model or the service is unknown, a column is missing or wrong, or the server is unavailable.
     pub async fn log_predictions(&self, predictions: &Predictions) -> Result<LogPredictionsReply> {
         if predictions.model.is_empty() {
             return Err(refused(

@@ -3,7 +3,6 @@
 use std::{future::poll_fn, pin::pin};
 
 use tonic::{
-    Status,
     body::Body,
     codegen::{Body as _, http::Request},
     transport::Uri,
@@ -23,8 +22,7 @@ impl Client {
     pub async fn probe_readiness(&self) -> Result<(bool, Vec<u8>)> {
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = Uri::from_static("/health/ready");
-        let answered = self.channel().oneshot(request).await;
-        let response = answered.map_err(|cause| Status::from_error(cause.into()))?;
+        let response = self.channel().oneshot(request).await?;
         let is_ready = response.status().is_success();
         let mut body = pin!(response.into_body());
         let mut bytes = Vec::new();

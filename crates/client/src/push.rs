@@ -5,8 +5,7 @@ use std::{collections::VecDeque, io, pin::Pin};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use lineate_proto::v1::{
-    FileOptions, Notice, PushAck, PushBatch, PushOpen, PushRequest, Session, push_batch,
-    push_request::Request,
+    Notice, PushAck, PushBatch, PushOpen, PushRequest, Session, push_batch, push_request::Request,
 };
 use lineate_types::{Fingerprint, limits};
 use tokio::sync::mpsc;
@@ -90,16 +89,13 @@ impl Client {
     /// As [`Self::push`], with all that its first message can say, such as [`PushOpen::with_past`]. Fills in the session.
     ///
     /// # Errors
-    /// Those of [`Self::push`], or a node runs a release that would ignore an option.
+    /// Those of [`Self::push`].
     pub async fn push_with(
         &self,
         open: PushOpen,
         batches: impl Stream<Item = io::Result<Rows>>,
         on_ack: impl FnMut(&PushAck),
     ) -> Result<PushSummary> {
-        let of_absent = open.allow_absent.then(FileOptions::default);
-        self.check_file_options(open.file_options.as_ref().or(of_absent.as_ref())).await?;
-        self.check_past(&open.past).await?;
         let session = self.open_session(None).await?;
         let summary = PushSummary {
             session,

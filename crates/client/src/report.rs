@@ -11,7 +11,7 @@ impl Client {
     /// Begins to export the rows of a person. An interrupted report cannot be resumed.
     ///
     /// # Errors
-    /// An entity does not exist, the caller does not audit its project, or the server is unavailable or too old.
+    /// An entity does not exist, the caller does not audit its project, or the server is unavailable.
     pub async fn report(&self, mut request: ReportRequest) -> Result<ReportEvents> {
         for entity in &mut request.entities {
             entity.entity = self.reference(&entity.entity);

@@ -59,7 +59,8 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) fn channel(self) -> Authorized {
-        InterceptedService::new(self.channels.of(self.choice).main.clone(), self.credentials)
+        let channel = self.channels.release.guard(self.channels.of(self.choice).main.clone());
+        InterceptedService::new(channel, self.credentials)
     }
 }
 
@@ -366,12 +367,12 @@ mod tests {
     use tonic::{Response, Status, transport::Channel};
 
     use super::*;
-    use crate::channels::Connections;
+    use crate::{channels::Connections, release::ReleaseCheck};
 
     fn patience() -> Retry {
         let main = Channel::from_static("http://nowhere").connect_lazy();
         let connections = Connections { bulk: main.clone(), main };
-        let channels = Arc::new(Channels::new(vec![connections], 0));
+        let channels = Arc::new(Channels::new(vec![connections], 0, ReleaseCheck::passed()));
         Retry::new(channels, Credentials::default(), Duration::from_secs(60))
     }
 
@@ -413,7 +414,11 @@ mod tests {
         for (nodes, expected) in [(nodes.clone(), "no node leads"), (nodes[..1].to_vec(), "gone")] {
             // Three failures in both cases, because the last attempt is made on each node.
             let attempts = 4 - nodes.len() as u32;
-            let retry = Retry { attempts, channels: Arc::new(Channels::new(nodes, 0)), ..quick() };
+            let retry = Retry {
+                attempts,
+                channels: Arc::new(Channels::new(nodes, 0, ReleaseCheck::passed())),
+                ..quick()
+            };
             let mut failures = retry.begin();
             retry.count(&mut failures, Status::unavailable("no node leads").into()).expect("two are left");
             retry.count(&mut failures, Error::lost("gone")).expect("one is left");
@@ -425,7 +430,11 @@ mod tests {
     #[tokio::test]
     async fn every_node_is_asked_after_the_last_pause() {
         let main = Channel::from_static("http://nowhere").connect_lazy();
-        let channels = Arc::new(Channels::new(vec![Connections { bulk: main.clone(), main }; 5], 0));
+        let channels = Arc::new(Channels::new(
+            vec![Connections { bulk: main.clone(), main }; 5],
+            0,
+            ReleaseCheck::passed(),
+        ));
         let retry = Retry { channels: channels.clone(), ..quick() };
         let asked = RefCell::new(Vec::new());
         let answer: Result<()> = retry
@@ -444,7 +453,11 @@ mod tests {
     #[tokio::test]
     async fn a_busy_node_passes_one_request_to_the_next_node_and_keeps_the_others() {
         let main = Channel::from_static("http://nowhere").connect_lazy();
-        let channels = Arc::new(Channels::new(vec![Connections { bulk: main.clone(), main }; 2], 0));
+        let channels = Arc::new(Channels::new(
+            vec![Connections { bulk: main.clone(), main }; 2],
+            0,
+            ReleaseCheck::passed(),
+        ));
         let (retry, first) = (Retry { channels: channels.clone(), ..quick() }, channels.current());
         let asked = RefCell::new(Vec::new());
         let busy = ErrorDetail {
@@ -467,7 +480,11 @@ mod tests {
     #[tokio::test]
     async fn all_nodes_are_asked_once_more_if_one_says_that_there_is_no_majority() {
         let main = Channel::from_static("http://nowhere").connect_lazy();
-        let channels = Arc::new(Channels::new(vec![Connections { bulk: main.clone(), main }; 3], 0));
+        let channels = Arc::new(Channels::new(
+            vec![Connections { bulk: main.clone(), main }; 3],
+            0,
+            ReleaseCheck::passed(),
+        ));
         let no_majority = || {
             let details = [(MISSING_NODES.to_owned(), "2, 3".to_owned())].into();
             let (kind, message) = ("unavailable".to_owned(), "no majority".to_owned());

@@ -10,7 +10,7 @@ impl Client {
     /// Lets the services of another project select some features of a view, beside those that are shared already.
     ///
     /// # Errors
-    /// This client lacks the role `operate` in the project of the view, a feature does not exist, or a server is too old or unavailable.
+    /// This client lacks the role `operate` in the project of the view, a feature does not exist, or the server is unavailable.
     pub async fn share(&self, view: &str, consumer: &str, features: &[String]) -> Result<SharedView> {
         let request = ShareRequest {
             view: self.reference(view),
@@ -67,7 +67,7 @@ impl Client {
     /// Lists the shares from and to the projects that this client may read.
     ///
     /// # Errors
-    /// The server is too old or unavailable.
+    /// The server is unavailable.
     pub async fn list_shares(&self) -> Result<ShareListing> {
         self.retry()
             .read(|attempt| {

@@ -15,7 +15,7 @@ impl Client {
     /// none.
     ///
     /// # Errors
-    /// The view has no source, or the server is unavailable or too old.
+    /// The view has no source, or the server is unavailable.
     pub async fn list_sources(&self, view: Option<&str>) -> Result<SourceListing> {
         self.retry()
             .read(|attempt| {
@@ -86,7 +86,7 @@ impl Client {
     /// has a `confirmation`, nothing was committed.
     ///
     /// # Errors
-    /// The source does not run or cannot be read, rows could count twice, or the server is unavailable or too old.
+    /// The source does not run or cannot be read, rows could count twice, or the server is unavailable.
     pub async fn replay_source(
         &self,
         mut request: ReplaySourceRequest,

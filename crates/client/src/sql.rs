@@ -38,7 +38,6 @@ impl Client {
     }
 
     /// Like [`Self::sql`]. While the rows are read or waited for, `on_progress` is told how many rows the query has read of its tables.
-    /// With an older server, it is never called.
     ///
     /// # Errors
     /// Those of [`Self::sql`].

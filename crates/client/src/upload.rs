@@ -13,9 +13,9 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
-    FileOptions, FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest,
-    IngestFile, IngestPlan, IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshOutdatedReport,
-    RefreshOutdatedRequest, RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
+    FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest, IngestFile, IngestPlan,
+    IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshOutdatedReport, RefreshOutdatedRequest,
+    RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -23,15 +23,14 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt},
     time::{sleep, timeout},
 };
-use tonic::{Code, Status, Streaming};
+use tonic::Streaming;
 
 use crate::{
     Client, Error, IntoView, Result,
     change::Change,
     check_input,
     connect::service,
-    retry::{Attempt, Retry},
-    v1,
+    retry::Retry,
     work::{follow, follow_again},
 };
 
@@ -124,7 +123,7 @@ impl Client {
             return Err(Error::TooManyFiles { files });
         }
         let mut client = self.clone();
-        // A single file is used as soon as it has arrived. If the server is older or unavailable, uploads work without a hold.
+        // A single file is used as soon as it has arrived. If the server is unavailable, uploads work without a hold.
         if files > 1
             && let Ok(Some((id, stream))) = timeout(HOLD_TIMEOUT, self.hold_uploads()).await
         {
@@ -132,65 +131,6 @@ impl Client {
             client.upload_hold = Some(Arc::new(Mutex::new(stream)));
         }
         Ok(client)
-    }
-
-    /// Checks options about files, and that all nodes know them. Older ones would ignore them.
-    pub(crate) async fn check_file_options(&self, options: Option<&FileOptions>) -> Result<()> {
-        let Some(options) = options else { return Ok(()) };
-        let checking = |attempt: Attempt| {
-            let (mut store, options) = (service!(attempt, store_client::StoreClient), options.clone());
-            async move {
-                let reply = store.check_file_options(options.clone()).await?;
-                if reply.get_ref().knows(&options) {
-                    Ok(reply)
-                } else {
-                    Err(tonic::Status::unimplemented(""))
-                }
-            }
-        };
-        self.retry().read(checking).await.map(drop)
-    }
-
-    /// Checks that all nodes know the `past` of a request, if it has one. Older ones would ignore it.
-    pub(crate) async fn check_past(&self, past: &str) -> Result<()> {
-        if past.is_empty() { Ok(()) } else { self.check_level_18("`past`").await }
-    }
-
-    /// Checks that all nodes know an option of release 0.18.
-    async fn check_level_18(&self, option: &'static str) -> Result<()> {
-        const LEVEL: u32 = 18;
-        let checking = |attempt: Attempt| {
-            let mut store = service!(attempt, store_client::StoreClient);
-            async move {
-                let reply = store.check_file_options(FileOptions::default()).await?;
-                match reply.get_ref().level >= LEVEL {
-                    true => Ok(reply),
-                    false => Err(Status::unimplemented(format!(
-                        "a server of this store is too old for {option}; upgrade it, or leave that out"
-                    ))),
-                }
-            }
-        };
-        self.retry().read(checking).await.map(drop)
-    }
-
-    /// Checks that the server knows the field `once`, if the request has it. An older one would ignore it, and load twice.
-    async fn check_once(&self, request: &IngestRequest) -> Result<()> {
-        if request.once.is_empty() {
-            return Ok(());
-        }
-        let asking = |attempt: Attempt| {
-            let mut sources = service!(attempt, sources_client::SourcesClient);
-            async move {
-                sources.list(v1::ListSourcesRequest::default()).await.map_err(|status| match status.code() {
-                    Code::Unimplemented => {
-                        Status::unimplemented("the server is too old to load once by a name; upgrade it")
-                    }
-                    _ => status,
-                })
-            }
-        };
-        self.retry().read(asking).await.map(drop)
     }
 
     /// Begins a hold. Returns its id and its stream.
@@ -291,23 +231,11 @@ impl Client {
         mut files: Vec<Uploaded>,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<LoadReport> {
-        self.check_file_options(request.file_options.as_ref()).await?;
-        self.check_once(&request).await?;
-        self.check_past(&request.past).await?;
         request.files =
             files.iter().map(|file| IngestFile { upload_id: String::new(), ..named(file) }).collect();
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
-        if request.replace == "all" {
-            self.check_level_18("replacing all loads").await?;
-        } else if !request.replace.is_empty() {
+        if !request.replace.is_empty() && request.replace != "all" {
             request.replace = self.node(&request.replace);
-            // An earlier release would ignore the field, and only load. It refuses this request.
-            let plan = v1::WithdrawRequest {
-                node: request.replace.clone(),
-                plan: true,
-                ..v1::WithdrawRequest::default()
-            };
-            self.withdraw(plan, drop).await?;
         }
         let mut change = Change::new(self, "ingest", &request)?.streamed();
         loop {
@@ -327,7 +255,7 @@ impl Client {
     /// Returns what [`Self::load_files`] would do, and changes nothing.
     ///
     /// # Errors
-    /// As [`Self::ingest`], or the server runs a release that cannot plan loads.
+    /// As [`Self::ingest`].
     pub async fn plan_ingest(
         &self,
         mut request: IngestRequest,
@@ -335,9 +263,6 @@ impl Client {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<IngestPlan> {
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
-        self.check_file_options(request.file_options.as_ref()).await?;
-        self.check_once(&request).await?;
-        self.check_past(&request.past).await?;
         let mut attempts = Change::new(self, "plan", &request)?.streamed().planned(true);
         loop {
             request.files = files.iter().map(named).collect();
@@ -353,7 +278,7 @@ impl Client {
     /// Can be repeated.
     ///
     /// # Errors
-    /// The files do not fit the view, or the server is unavailable or runs an earlier release.
+    /// The files do not fit the view, or the server is unavailable.
     pub async fn fill_values(
         &self,
         mut request: FillValuesRequest,
@@ -361,7 +286,6 @@ impl Client {
         mut on_progress: impl FnMut(Progress),
     ) -> Result<FillValuesReport> {
         (request.view, request.run) = (self.reference(&request.view), self.run(&request.run));
-        self.check_file_options(request.file_options.as_ref()).await?;
         let mut attempts = Change::new(self, "fill", &request)?.streamed().idempotent();
         loop {
             request.files = files.iter().map(named).collect();

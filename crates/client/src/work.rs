@@ -1,7 +1,7 @@
 //! Long-running requests: a stream of progress events that ends with a result.
 
 use lineate_proto::v1::{self, Progress};
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::{Error, Result, live::Live, retry::Retry};
 
@@ -67,47 +67,13 @@ where
     Call: Fn() -> Calling,
     Calling: Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
 {
-    repeat(retry, async || follow(call(), &mut on_progress).await).await
-}
-
-/// Like [`follow_again`], but returns `None` if the server is too old to know the method.
-pub(crate) async fn follow_again_if_known<E, Call, Calling>(
-    retry: &Retry,
-    call: Call,
-    mut on_progress: impl FnMut(Progress),
-) -> Result<Option<E::Output>>
-where
-    E: WorkEvent,
-    Call: Fn() -> Calling,
-    Calling: Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
-{
-    repeat(retry, async || follow_if_known(call(), &mut on_progress).await).await
-}
-
-/// Makes attempts until one succeeds, or until its error is not worth another one.
-async fn repeat<T>(retry: &Retry, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let mut failures = retry.begin();
     loop {
-        match attempt().await {
+        match follow(call(), &mut on_progress).await {
             Ok(output) => return Ok(output),
             Err(error) => retry.pause_or_fail(&mut failures, error).await?,
         }
     }
-}
-
-/// Like [`follow`], but returns `None` if the server is too old to know the method.
-pub(crate) async fn follow_if_known<E: WorkEvent>(
-    beginning: impl Future<Output = std::result::Result<Response<Streaming<E>>, Status>>,
-    on_progress: impl FnMut(Progress),
-) -> Result<Option<E::Output>> {
-    let mut is_unknown = false;
-    let watched = async {
-        let response = beginning.await;
-        is_unknown = matches!(&response, Err(status) if status.code() == Code::Unimplemented);
-        response
-    };
-    let followed = follow(watched, on_progress).await;
-    if is_unknown { Ok(None) } else { followed.map(Some) }
 }
 
 /// Sends a request and reads the stream up to its result. Skips events that this release does not know.

@@ -117,15 +117,8 @@ impl v1::PushOpen {
 }
 
 impl v1::CheckFileOptionsReply {
-    /// The reply of this release, without the level of its store.
+    /// The reply of this release, without the level of its store. Clients of 0.19 refuse options unless both fields are filled.
     pub const CURRENT: Self = Self { last_field: 11, level: 0 };
-
-    /// Whether the server that sent it knows every option that is stated.
-    pub fn knows(self, options: &v1::FileOptions) -> bool {
-        let v1::FileOptions { encoding, sheet, skip_footer, date_and_time, .. } = options;
-        let is_earlier = [encoding, sheet, date_and_time].iter().all(|name| name.is_empty());
-        is_earlier && skip_footer.is_none() || self.last_field >= Self::CURRENT.last_field
-    }
 }
 
 #[cfg(test)]
@@ -156,9 +149,6 @@ mod tests {
             skip_footer: Some(0),
             date_and_time: "Date,Time".into(),
         };
-        let earlier = v1::CheckFileOptionsReply::default();
-        assert!(v1::CheckFileOptionsReply::CURRENT.knows(&message) && !earlier.knows(&message));
-        assert!(earlier.knows(&v1::FileOptions { skip_rows: Some(1), ..Default::default() }));
         assert_eq!(file_options(Some(message.clone())).map(|options| (&options).into()), Ok(message.clone()));
         assert_eq!(file_options(None), Ok(FileOptions::default()));
         assert!(file_options(Some(v1::FileOptions { date_order: "ymd".into(), ..message })).is_err());

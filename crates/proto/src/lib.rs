@@ -32,7 +32,7 @@ pub const MAX_STALENESS: &str = "lineate-max-staleness-us";
 pub const KEEP_ALIVE: &str = "lineate-keep-alive";
 
 /// Metadata of a `DoGet` for the result of a statement: the caller wants to know how many rows the query has read. The server then
-/// regularly sends a message without a header, whose `app_metadata` is a [`v1::Progress`]. Older servers ignore this.
+/// regularly sends a message without a header, whose `app_metadata` is a [`v1::Progress`].
 pub const QUERY_PROGRESS: &str = "lineate-query-progress";
 
 /// Metadata of an upload: the id of the [`v1::UploadHold`] that it belongs to.

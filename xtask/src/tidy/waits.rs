@@ -8,7 +8,6 @@ const WORDS: [&str; 2] = ["sleep(", ".elapsed()"];
 /// Files of tests that need the clock, and why.
 const EXCEPTIONS: &[(&str, &str)] = &[
     ("benches/tests/it/loops.rs", "a target stalls"),
-    ("crates/client/tests/it/older_server.rs", "a server is slow"),
     ("crates/client/tests/it/server.rs", "a server is slow"),
     (
         "crates/lineate/tests/it/cluster.rs",

@@ -15,10 +15,8 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::transport::Server;
 
-use crate::server::FakeStore;
+use crate::{older_server::FakeNode, server::FakeStore};
 
 #[tokio::test]
 async fn nobody_there_is_said_plainly() {
@@ -101,13 +99,7 @@ async fn another_program_is_not_taken_for_a_server() {
 #[tokio::test]
 async fn a_node_that_says_nothing_does_not_hold_up_the_next_one() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("binds");
-    let answering = TcpListener::bind("127.0.0.1:0").await.expect("binds");
-    let addresses = [silent.local_addr().expect("bound"), answering.local_addr().expect("bound")];
-    let service = lineate_client::v1::store_server::StoreServer::new(FakeStore::default());
-    tokio::spawn(
-        Server::builder().add_service(service).serve_with_incoming(TcpListenerStream::new(answering)),
-    );
-    let list = addresses.map(|address| address.to_string()).join(",");
+    let list = format!("{},{}", silent.local_addr().expect("bound"), FakeNode::current().serve().await);
     // One of them alone is given up after ten seconds.
     let connecting = tokio::time::timeout(std::time::Duration::from_secs(8), Client::connect(&list));
     let client = connecting.await.expect("does not wait for the first one").expect("the second one answers");

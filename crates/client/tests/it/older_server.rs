@@ -1,161 +1,193 @@
-//! A server of an earlier release, which answers recalls, comparisons and removals only without progress.
+//! Servers that are older than the client, and clusters that are being upgraded.
 
 use std::{
-    sync::OnceLock,
-    time::{Duration, Instant},
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
-use futures::stream::BoxStream;
 use lineate_client::{
-    Past, UploadSource, Uploaded,
-    v1::{self, lineage_server::Lineage},
+    Client, Error, UploadSource,
+    v1::{
+        self, HealthReply,
+        admin_server::{Admin, AdminServer},
+        store_server::StoreServer,
+    },
 };
-use tokio::time::sleep;
-use tonic::{Request, Response, Status};
+use lineate_types::{ErrorKind, HasKind};
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status, transport::Server};
 
 use crate::server::FakeStore;
 
-/// A node whose removal with progress takes [`ATTEMPT`], like a long attempt on a newer server.
-const SLOW: &str = "view:slow";
-const ATTEMPT: Duration = Duration::from_millis(500);
-/// When that attempt ended.
-static ATTEMPT_ENDED: OnceLock<Instant> = OnceLock::new();
+/// A node on a port of its own.
+#[derive(Clone, Default)]
+pub(crate) struct FakeNode {
+    store: FakeStore,
+    /// Its next answers to `Health`. The last one stays.
+    health: Arc<Mutex<VecDeque<HealthReply>>>,
+    health_requests: Arc<AtomicUsize>,
+}
 
-type Answer<Reply> = Result<Response<Reply>, Status>;
-type Events<Event> = BoxStream<'static, Result<Event, Status>>;
+impl FakeNode {
+    /// A node with the release of the client.
+    pub(crate) fn current() -> Self {
+        Self::answering([levels(own_level(), own_level())])
+    }
+
+    fn answering(health: impl IntoIterator<Item = HealthReply>) -> Self {
+        Self { health: Arc::new(Mutex::new(health.into_iter().collect())), ..Self::default() }
+    }
+
+    /// Starts to serve, and returns the address.
+    pub(crate) async fn serve(&self) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
+        let address = listener.local_addr().expect("bound").to_string();
+        let services = Server::builder()
+            .add_service(AdminServer::new(self.clone()))
+            .add_service(StoreServer::new(self.store.clone()));
+        tokio::spawn(services.serve_with_incoming(TcpListenerStream::new(listener)));
+        address
+    }
+
+    fn uploads(&self) -> usize {
+        self.store.written.lock().expect("not poisoned").uploads.len()
+    }
+}
 
 #[tonic::async_trait]
-impl Lineage for FakeStore {
-    type VerifyStream = Events<v1::VerifyEvent>;
-    type EraseRowsStream = Events<v1::EraseRowsEvent>;
-    type RemoveWithProgressStream = Events<v1::RemoveEvent>;
-    type DiffWithProgressStream = Events<v1::DiffEvent>;
-    type RecallWithProgressStream = Events<v1::RecallEvent>;
-
-    async fn remove(&self, request: Request<v1::RemoveRequest>) -> Answer<v1::Removal> {
-        self.note_timeout(&request);
-        let v1::RemoveRequest { node, position, .. } = request.into_inner();
-        match position.map(|position| position.sequence) {
-            Some(1) => Ok(Response::new(v1::Removal { removed: vec![node], ..Default::default() })),
-            other => Err(Status::invalid_argument(format!("expected request 1, found {other:?}"))),
-        }
+impl Admin for FakeNode {
+    async fn health(&self, _: Request<v1::HealthRequest>) -> Result<Response<HealthReply>, Status> {
+        self.health_requests.fetch_add(1, Ordering::Relaxed);
+        let mut health = self.health.lock().expect("not poisoned");
+        let next = if health.len() > 1 { health.pop_front() } else { health.front().cloned() };
+        Ok(Response::new(next.expect("an answer")))
     }
 
-    async fn recall(&self, request: Request<v1::RecallRequest>) -> Answer<v1::RecallReply> {
-        Ok(Response::new(v1::RecallReply { view: request.into_inner().node, ..Default::default() }))
+    async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
+        Ok(Response::new(v1::StatusReply::default()))
     }
 
-    async fn retire(&self, _: Request<v1::RetireRequest>) -> Answer<v1::Retirement> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn trace(&self, _: Request<v1::TraceRequest>) -> Answer<v1::TraceReply> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn show(&self, _: Request<v1::ShowNodeRequest>) -> Answer<v1::NodeDetail> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn verify(&self, _: Request<v1::VerifyRequest>) -> Answer<Self::VerifyStream> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn erase(&self, _: Request<v1::EraseRequest>) -> Answer<v1::Erasure> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn erase_rows(&self, _: Request<v1::EraseRowsRequest>) -> Answer<Self::EraseRowsStream> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn approve(&self, _: Request<v1::ApproveRequest>) -> Answer<v1::Approval> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn link(&self, _: Request<v1::LinkRequest>) -> Answer<v1::Link> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn diff(&self, _: Request<v1::DiffRequest>) -> Answer<v1::DiffReply> {
-        Ok(Response::new(v1::DiffReply::default()))
-    }
-
-    async fn diff_with_progress(&self, _: Request<v1::DiffRequest>) -> Answer<Self::DiffWithProgressStream> {
-        Err(Status::unimplemented(""))
-    }
-
-    async fn remove_with_progress(
+    async fn remove_node(
         &self,
-        request: Request<v1::RemoveRequest>,
-    ) -> Answer<Self::RemoveWithProgressStream> {
-        if request.into_inner().node == SLOW {
-            sleep(ATTEMPT).await;
-            ATTEMPT_ENDED.set(Instant::now()).expect("there is one such attempt");
-        }
-        Err(Status::unimplemented(""))
+        _: Request<v1::RemoveNodeRequest>,
+    ) -> Result<Response<v1::RemoveNodeReply>, Status> {
+        Ok(Response::new(v1::RemoveNodeReply { changed: true }))
     }
 
-    async fn recall_with_progress(
+    async fn accept_clock(
         &self,
-        _: Request<v1::RecallRequest>,
-    ) -> Answer<Self::RecallWithProgressStream> {
-        Err(Status::unimplemented(""))
+        _: Request<v1::AcceptClockRequest>,
+    ) -> Result<Response<v1::AcceptClockReply>, Status> {
+        Err(Status::unimplemented("no test sets a clock"))
+    }
+
+    async fn found_cluster(
+        &self,
+        _: Request<v1::FoundClusterRequest>,
+    ) -> Result<Response<v1::FoundClusterReply>, Status> {
+        Err(Status::unimplemented("no test founds a cluster"))
+    }
+
+    async fn replace_node(
+        &self,
+        _: Request<v1::ReplaceNodeRequest>,
+    ) -> Result<Response<v1::ReplaceNodeReply>, Status> {
+        Err(Status::unimplemented("no test adds a node"))
+    }
+
+    async fn choose_leader(
+        &self,
+        _: Request<v1::ChooseLeaderRequest>,
+    ) -> Result<Response<v1::ChooseLeaderReply>, Status> {
+        Err(Status::unimplemented("no test chooses a leader"))
+    }
+
+    async fn compare_states(
+        &self,
+        _: Request<v1::CompareStatesRequest>,
+    ) -> Result<Response<v1::CompareStatesReply>, Status> {
+        Err(Status::unimplemented("no test compares states"))
     }
 }
 
-#[tokio::test]
-async fn an_older_server_is_asked_again_without_progress() {
-    let client = FakeStore::default().client();
-    let recalled = client.recall("view:v", None, |_| ()).await.expect("compares");
-    assert_eq!(recalled.view, "view:v");
-    client.diff_with_progress("view:v", "view:w", |_| ()).await.expect("compares");
-    let request = v1::RemoveRequest { node: "view:v".into(), ..Default::default() };
-    let removal = client.remove_with_progress(request, |_| ()).await.expect("removes");
-    assert_eq!(removal.removed, ["view:v"]);
+fn own_level() -> u32 {
+    env!("CARGO_PKG_VERSION_MINOR").parse().expect("a number")
+}
+
+fn levels(supported_level: u32, common_level: u32) -> HealthReply {
+    HealthReply { reads: true, writes: true, supported_level, common_level, ..HealthReply::default() }
+}
+
+async fn upload(client: &Client) -> Result<(), Error> {
+    client.upload(UploadSource::Bytes { name: "b".into(), bytes: "abc".into() }, |_| ()).await.map(drop)
 }
 
 #[tokio::test]
-async fn a_removal_without_progress_has_the_whole_timeout() {
-    const TIMEOUT: Duration = Duration::from_secs(90);
-    let store = FakeStore::default();
-    let client = store.client().with_timeout(TIMEOUT);
-    let request = v1::RemoveRequest { node: SLOW.into(), ..Default::default() };
-    let removal = client.remove_with_progress(request, |_| ()).await.expect("removes");
-    assert_eq!(removal.removed, [SLOW]);
-    // Timeouts are noted in whole milliseconds, rounded down.
-    let left =
-        Duration::from_millis(store.timeouts.lock().expect("not poisoned").last().expect("a request") + 1);
-    let since_attempt = ATTEMPT_ENDED.get().expect("an attempt").elapsed();
-    assert!(left + since_attempt >= TIMEOUT, "the first attempt was counted: {left:?} were left");
-}
+async fn an_older_server_gets_only_requests_about_its_status_and_members() {
+    let (own, previous) = (own_level(), own_level() - 1);
+    // Servers up to 0.19 leave out both levels.
+    for (level, release) in [(0, "0.19 or earlier".to_owned()), (previous, format!("0.{previous}"))] {
+        let node = FakeNode::answering([levels(level, level)]);
+        let client = Client::connect(&node.serve().await).await.expect("connects");
 
-#[tokio::test]
-async fn what_an_older_server_would_ignore_is_not_sent() {
-    let client = FakeStore::default().client();
-    let file_options = Some(v1::FileOptions { date_order: "dmy".into(), ..Default::default() });
-    let source = UploadSource::File("labels.csv".into());
-    let file = Uploaded { source, upload_id: "1".into(), hash: String::new(), bytes: 0 };
-    let load = v1::IngestRequest { file_options: file_options.clone(), ..Default::default() };
-    let values = v1::FillValuesRequest { file_options, ..Default::default() };
-    let push = v1::PushOpen { allow_absent: true, ..Default::default() };
-    let labels = vec![file.clone(), file];
-    let refusals = [
-        client.load_files(load.clone(), Vec::new(), drop).await.err(),
-        client.plan_ingest(load, Vec::new(), drop).await.err(),
-        client.fill_values(values, Vec::new(), drop).await.err(),
-        client.load_files(v1::IngestRequest::default().with_past(Past::Keep), Vec::new(), drop).await.err(),
-        client
-            .push_with(v1::PushOpen::default().with_past(Past::Restate), futures::stream::empty(), |_| ())
-            .await
-            .err(),
-        client.push_with(push, futures::stream::empty(), |_| ()).await.err(),
-        client.create_dataset_of_files(v1::CreateDatasetRequest::default(), labels, drop).await.err(),
-    ];
-    for refusal in refusals {
+        let error = upload(&client).await.expect_err("is refused");
+        assert_eq!(error.kind(), ErrorKind::Invalid);
         assert_eq!(
-            refusal.expect("refused").to_string(),
-            "the server is too old for this request; upgrade it"
+            error.to_string(),
+            format!(
+                "the server runs Lineate {release}, which is older than this client (0.{own}); upgrade the server first, or use the \
+                 client of its release"
+            )
         );
+        let session = client.open_session(None).await.expect_err("is refused");
+        assert_eq!((session.kind(), node.uploads()), (ErrorKind::Invalid, 0));
+
+        client.status().await.expect("shows the status");
+        assert!(client.remove_node(3).await.expect("removes a node"));
     }
+}
+
+#[tokio::test]
+async fn a_server_that_is_new_enough_is_asked_once() {
+    for level in [own_level(), own_level() + 1] {
+        let node = FakeNode::answering([levels(level, level)]);
+        let client = Client::connect(&node.serve().await).await.expect("connects");
+        upload(&client).await.expect("uploads");
+        upload(&client).await.expect("uploads");
+        assert_eq!(node.health_requests.load(Ordering::Relaxed), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_request_waits_until_the_cluster_has_raised_its_level() {
+    let mixed = levels(own_level(), own_level() - 1);
+    let node = FakeNode::answering([mixed.clone(), mixed, levels(own_level(), own_level())]);
+    let client = Client::connect(&node.serve().await).await.expect("connects");
+    upload(&client).await.expect("uploads");
+    upload(&client).await.expect("uploads");
+    assert_eq!((node.health_requests.load(Ordering::Relaxed), node.uploads()), (3, 2));
+}
+
+#[tokio::test]
+async fn a_new_node_of_a_mixed_cluster_is_refused() {
+    let node = FakeNode::answering([levels(own_level(), own_level() - 1)]);
+    let client = Client::connect(&node.serve().await).await.expect("connects");
+    let error = client.count_rows("weather", Vec::new()).await.expect_err("is refused");
+    assert_eq!(error.kind(), ErrorKind::Unavailable);
+    let expected = format!("the cluster still works as Lineate 0.{}", own_level() - 1);
+    assert!(error.to_string().starts_with(&expected), "{error}");
+}
+
+#[tokio::test]
+async fn a_node_that_waits_for_its_cluster_is_left_for_the_next_one() {
+    let reasons = vec!["this node belongs to no cluster yet".to_owned()];
+    let waiting = FakeNode::answering([HealthReply { reads: false, reasons, ..levels(own_level(), 0) }]);
+    let member = FakeNode::current();
+    let addresses = format!("{},{}", waiting.serve().await, member.serve().await);
+    upload(&Client::connect(&addresses).await.expect("connects")).await.expect("uploads");
+    assert_eq!((waiting.uploads(), member.uploads()), (0, 1));
 }

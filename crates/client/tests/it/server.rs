@@ -10,7 +10,7 @@ use std::{
 use futures::{Stream, StreamExt};
 use lineate_client::{
     Client,
-    v1::{self, access_server, lineage_server, push_request::Request as PushStep, store_server},
+    v1::{self, access_server, push_request::Request as PushStep, store_server},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -59,7 +59,6 @@ impl FakeStore {
         let (pipes, incoming) = mpsc::channel::<std::io::Result<tokio::io::DuplexStream>>(8);
         let services = Server::builder()
             .add_service(store_server::StoreServer::new(self.clone()))
-            .add_service(lineage_server::LineageServer::new(self.clone()))
             .add_service(access_server::AccessServer::new(self.clone()));
         tokio::spawn(services.serve_with_incoming(ReceiverStream::new(incoming)));
         Client::over(move || {
@@ -72,7 +71,7 @@ impl FakeStore {
         })
     }
 
-    pub(crate) fn note_timeout<T>(&self, request: &Request<T>) {
+    fn note_timeout<T>(&self, request: &Request<T>) {
         let timeout = request.metadata().get("grpc-timeout").expect("a request with one answer ends in time");
         let timeout = timeout.to_str().expect("text");
         let (number, unit) = timeout.split_at(timeout.len() - 1);
@@ -129,18 +128,14 @@ impl store_server::Store for FakeStore {
         &self,
         _: Request<v1::HoldUploadsRequest>,
     ) -> Result<Response<Self::HoldUploadsStream>, Status> {
-        Err(Status::unimplemented("this server is older"))
+        Err(Status::unimplemented("no test holds uploads"))
     }
 
     async fn withdraw(
         &self,
         _: Request<v1::WithdrawRequest>,
     ) -> Result<Response<Self::WithdrawStream>, Status> {
-        Err(Status::unimplemented("this server is older"))
-    }
-
-    async fn open_writer(&self, _: Request<v1::OpenWriterRequest>) -> Result<Response<v1::Writer>, Status> {
-        Err(Status::unimplemented("no client uses it"))
+        Err(Status::unimplemented("no test withdraws rows"))
     }
 
     async fn upload(
@@ -226,7 +221,7 @@ impl store_server::Store for FakeStore {
         &self,
         _: Request<v1::FileOptions>,
     ) -> Result<Response<v1::CheckFileOptionsReply>, Status> {
-        Err(Status::unimplemented(""))
+        Err(Status::unimplemented("no test checks options"))
     }
 
     async fn open_session(

@@ -214,7 +214,7 @@ async fn loss_in_other_projects(client: &Client, caller: &str) -> Result<Option<
     let Some(project) = client.project() else { return Ok(None) };
     let known = client.list_callers().await?.callers.into_iter().find(|known| known.name == caller);
     let Some(known) = known else { return Ok(None) };
-    let mut lost = roles_of(&known);
+    let mut lost = known.roles.clone();
     lost.retain(|role| role.project != project.as_str());
     let (lost, token) = (in_words(&lost), if known.signed_in { "" } else { ", with a new token" });
     Ok((!lost.is_empty()).then(|| {
@@ -230,7 +230,9 @@ async fn loss_in_other_projects(client: &Client, caller: &str) -> Result<Option<
 async fn present_role(client: &Client, caller: &str) -> Result<(Client, GrantedRole, Vec<String>), Error> {
     let known = client.list_callers().await?.callers.into_iter().find(|known| known.name == caller);
     let is_meant = |role: &CallerRole| client.project().is_none_or(|meant| meant.as_str() == role.project);
-    let Some(CallerRole { role, project, services }) = known.iter().flat_map(roles_of).find(is_meant) else {
+    let Some(CallerRole { role, project, services }) =
+        known.iter().flat_map(|caller| caller.roles.clone()).find(is_meant)
+    else {
         return Ok((client.clone(), GrantedRole::Ordered(AccessRole::Read), Vec::new()));
     };
     let project = if project.is_empty() { None } else { Some(project.parse().map_err(wrong_answer)?) };
@@ -260,16 +262,6 @@ fn from_now(duration: DurationUs) -> Result<i64, Error> {
     end.ok_or_else(|| Error::Usage(format!("--expires: {duration} is too long")))
 }
 
-/// All roles of a caller, those for all projects first. An older server sends only one for each place.
-fn roles_of(caller: &Caller) -> Vec<CallerRole> {
-    if !caller.roles.is_empty() {
-        return caller.roles.clone();
-    }
-    let everywhere = (!caller.role.is_empty()).then(|| (String::new(), caller.role.clone()));
-    let all = everywhere.into_iter().chain(caller.projects.clone());
-    all.map(|(project, role)| CallerRole { role, project, services: Vec::new() }).collect()
-}
-
 /// `read *, write flights, serve credit/scoring`.
 fn in_words(roles: &[CallerRole]) -> String {
     let mut words = Vec::new();
@@ -284,7 +276,7 @@ fn in_words(roles: &[CallerRole]) -> String {
 }
 
 fn roles(caller: &Caller) -> String {
-    in_words(&roles_of(caller))
+    in_words(&caller.roles)
 }
 
 fn end(caller: &Caller) -> String {
@@ -385,8 +377,8 @@ impl Report for Caller {
     }
 
     fn json(&self) -> Value {
-        let roles = roles_of(self).into_iter().map(|CallerRole { role, project, services }| {
-            json!({"role": role, "project": number::text_or_null(&project), "services": services})
+        let roles = self.roles.iter().map(|CallerRole { role, project, services }| {
+            json!({"role": role, "project": number::text_or_null(project), "services": services})
         });
         json!({
             "caller": self.name,
@@ -460,14 +452,6 @@ impl Report for RevokedRole {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_role_for_all_projects_comes_first() {
-        let projects = [("flights".to_owned(), "write".to_owned())].into();
-        let caller = Caller { role: "read".into(), projects, ..Caller::default() };
-        assert_eq!(roles(&caller), "read *, write flights");
-        assert_eq!(roles(&Caller { role: String::new(), ..caller }), "write flights");
-    }
 
     #[test]
     fn all_roles_of_a_project_are_shown_with_their_services() {

@@ -352,7 +352,6 @@ impl Report for Plan {
 
 /// The project, the changes, what services answer because of it, the rows that are removed, and gaps.
 fn changes(page: &mut Page, plan: &Plan) {
-    // A server of an earlier release does not name it.
     if !plan.project.is_empty() {
         page.styled(&format!("project {}", style(plain(&plan.project)).bold()));
     }

@@ -39,7 +39,7 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let comparing = client.diff_with_progress(&arguments.left, &arguments.right, progress::advance);
+    let comparing = client.diff(&arguments.left, &arguments.right, progress::advance);
     let compared = progress::patiently("comparing", comparing).await?;
     output.report(&compared)?;
     Ok(Outcome::Done)
@@ -50,7 +50,7 @@ impl Report for DiffReply {
         let title = |node: &Option<Node>| node.as_ref().map_or(String::new(), |node| node.title.clone());
         let (left, right) = (title(&self.left), title(&self.right));
         let place = checkpoint::place(self.checkpoint.as_ref());
-        let DataRemarks { caveats, withdrawals, incomplete } = data(self);
+        let DataRemarks { caveats, withdrawals, incomplete } = self.data.clone().unwrap_or_default();
         if lists_nothing(self) && incomplete.is_empty() {
             page.verdict(true, &format!("{left} and {right} were made from the same inputs"), &place);
             remarks(page, "!", &withdrawals);
@@ -95,7 +95,7 @@ impl Report for DiffReply {
         let remarks = |remarks: &[Remark]| -> Value {
             remarks.iter().map(|one| json!({"node": one.node.as_ref().map(node), "text": one.text})).collect()
         };
-        let DataRemarks { caveats, withdrawals, incomplete } = data(self);
+        let DataRemarks { caveats, withdrawals, incomplete } = self.data.clone().unwrap_or_default();
         let mut document = json!({
             "left": self.left.as_ref().map(node),
             "right": self.right.as_ref().map(node),
@@ -117,17 +117,6 @@ const LISTED: usize = 50;
 
 fn lists_nothing(reply: &DiffReply) -> bool {
     reply.changed.is_empty() && reply.only_left.is_empty() && reply.only_right.is_empty()
-}
-
-/// The remarks of a reply. That an older server has none is no all-clear.
-fn data(reply: &DiffReply) -> DataRemarks {
-    reply.data.clone().unwrap_or_else(|| {
-        let why = "this server is too old to say whether both sides read the same rows from shared records";
-        DataRemarks {
-            incomplete: if lists_nothing(reply) { "" } else { why }.to_owned(),
-            ..Default::default()
-        }
-    })
 }
 
 fn remarks(page: &mut Page, sign: &str, remarks: &[Remark]) {
@@ -239,9 +228,5 @@ mod tests {
             ? load:f/l1: an erasure took 1 row from it
         "#]]
         .assert_eq(page.as_str());
-
-        let (of_older_server, mut page) = (DiffReply { data: None, ..reply }, Page::default());
-        of_older_server.text(&mut page);
-        assert!(page.as_str().contains("incomplete: this server is too old"), "{}", page.as_str());
     }
 }

@@ -79,7 +79,7 @@ impl FileArguments {
         Ok(options)
     }
 
-    /// The options in a request. `None` if none is stated, so that older servers take it.
+    /// The options in a request. `None` if none is stated.
     ///
     /// # Errors
     /// An option is invalid.

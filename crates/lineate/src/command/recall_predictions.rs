@@ -51,7 +51,7 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), Error> {
     let bar = Bar::saying(SEARCHING);
-    let parts = client.recall_predictions_of(nodes, since.map(|since| since.0)).await?;
+    let parts = client.recall_predictions(nodes, since.map(|since| since.0)).await?;
     let parts = parts.map_ok(|part| (part, Vec::new())).map_err(Error::from);
     print(parts, "used these rows", bar, output).await
 }

@@ -41,12 +41,7 @@ pub(super) async fn trace(client: &Client, node: &str, column: String) -> Result
             "{view} has no key or feature `{column}`; `lineate show {node}` lists them"
         )));
     }
-    let too_old = || {
-        Error::Usage(
-            "this server is too old to follow a column; upgrade it, or use its own `lineate`".to_owned(),
-        )
-    };
-    Ok(TracedColumn { view, column, trace: described.column_trace.ok_or_else(too_old)? })
+    Ok(TracedColumn { view, column, trace: described.column_trace.unwrap_or_default() })
 }
 
 impl Report for TracedColumn {

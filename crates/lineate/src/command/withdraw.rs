@@ -67,7 +67,6 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let Arguments { node, file, since, until, reason, plan, yes } = arguments;
-    // An earlier server refuses this node. It would ignore a further field, and withdraw the whole load.
     let node = match file {
         Some(file) => format!("{node}#{file}"),
         None => node,
@@ -192,12 +191,9 @@ impl Report for WithdrawalReport {
     }
 }
 
-/// Why the lists may lack something. A server before 0.8 only counts what it leaves out.
+/// Why the lists may lack something.
 fn incomplete(report: &WithdrawalReport) -> Option<&str> {
-    match report.incomplete.as_str() {
-        "" => (report.left_out > 0).then_some("some entries are left out"),
-        why => Some(why),
-    }
+    Some(report.incomplete.as_str()).filter(|why| !why.is_empty())
 }
 
 fn list(page: &mut Page, heading: &str, entries: Vec<String>) {

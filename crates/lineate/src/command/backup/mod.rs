@@ -252,7 +252,7 @@ async fn copy(
 /// What was ever erased from a store.
 pub(super) async fn erased(client: &Client) -> Result<Erased, Error> {
     let (lineate_client::Erased { texts, keys }, second_keys, waiting_keys, exclusions) =
-        client.erased_and_waiting().await?;
+        client.erased().await?;
     let waiting_keys = waiting_keys.iter().map(|key| key.parse().map_err(lineate_client::Error::Answer));
     let second_keys = second_keys.iter().map(|key| key.parse().map_err(lineate_client::Error::Answer));
     let mut erased = Erased {

@@ -41,7 +41,7 @@ pub(in crate::command) async fn run(
         file.check(None)?;
     }
     let bar = Bar::saying(SEARCHING);
-    let parts = client.changed_predictions_of(nodes, since.map(|since| since.0)).await?;
+    let parts = client.changed_predictions(nodes, since.map(|since| since.0)).await?;
     let mut bytes = Vec::new();
     let parts = parts.map(move |part| -> Result<Received, Error> { receive(part?, &mut bytes) });
     match file {
@@ -112,7 +112,6 @@ fn with_lists(received: Result<Received, Error>) -> Result<Listed, Error> {
     for (row, prediction) in predictions(&rows).ok_or_else(other_columns)?.into_iter().enumerate() {
         if prediction.reason.is_empty() {
             part.predictions.push(prediction);
-            // Earlier servers lack the column.
             undecided_features.push(names(&rows, "undecided_features", row).unwrap_or_default());
         } else {
             part.undecided.push(prediction);

@@ -8,8 +8,7 @@ use serde_json::{Map, Value, json};
 /// The fields of a record.
 type Fields = Map<String, Value>;
 
-/// Returns the fields of a node and its related records, with events merged into their run. If the answer is from an older server,
-/// they stay apart.
+/// Returns the fields of a node and its related records, with events merged into their run.
 pub(super) fn with_events_merged(
     detail: &NodeDetail,
     mut own: Option<Fields>,
