@@ -89,7 +89,7 @@ from .targets import Target
 from .training_set import TrainingSet
 from .withdrawals import PossiblyAffected, Withdrawal
 
-__version__ = "0.19.0"
+__version__ = "0.20.0"
 
 __all__ = [
     "Accept",

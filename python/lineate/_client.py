@@ -13,13 +13,8 @@ from ._connection import Access, Connection, Retry
 from ._merged_warnings import merged_warnings
 from ._progress import Progress
 from ._upload import Source, Uploaded, holding_uploads, upload_patiently
-from .errors import InvalidError, LineateError, ServerTooOldError, in_python, unexpected
+from .errors import InvalidError, LineateError, in_python, unexpected
 from .files import FileOptions, _message
-
-_FIRST_FILE_OPTIONS = 7
-"""How many options of files a server knows that does not say so."""
-_LEVEL_OF_PAST = 18
-"""The level of a store from which all its nodes know the `past` of a load or a push."""
 
 
 class DataWarning(UserWarning):
@@ -49,37 +44,18 @@ class Client:
         """A copy of some rows shares their connection, which cannot be copied."""
         return self
 
-    def file_options(self, files: FileOptions | None, *, needs_release: bool = False) -> Any:
-        """The options for a request, after checking that all nodes know them. Older ones would ignore them, as they
-        would several files of labels and `allow_absent`, for which `needs_release` is set."""
+    def file_options(self, files: FileOptions | None) -> Any:
+        """The options for a request. The server checks them now, so that a mistake shows before a long upload."""
         options = _message(files)
-        if options is not None or needs_release:
-            stated = _wire.FileOptions() if options is None else options
-            known = self.connection.read("Store.CheckFileOptions", stated).last_field or _FIRST_FILE_OPTIONS
-            if unknown := [field.name for field, _ in stated.ListFields() if field.number > known]:
-                raise ServerTooOldError(f"the server does not know `FileOptions.{unknown[0]}`; upgrade the server")
+        if options is not None:
+            self.connection.read("Store.CheckFileOptions", options)
         return options
 
     def past(self, past: str | None) -> str:
-        """The `past` for a request, after checking that all nodes know it. Older ones would ignore it."""
-        if past is None:
-            return ""
-        if past not in ("keep", "restate"):
+        """The `past` for a request."""
+        if past not in (None, "keep", "restate"):
             raise InvalidError(f'`past` is "keep" or "restate", and not {past!r}')
-        self.check_level_18("`past`")
-        return past
-
-    def check_level_18(self, option: str) -> None:
-        """Checks that all nodes know an option that has come with `past`."""
-        if self.connection.read("Store.CheckFileOptions", _wire.FileOptions()).level < _LEVEL_OF_PAST:
-            raise ServerTooOldError(f"a server of this store is too old for {option}; upgrade it, or leave that out")
-
-    def check_once(self) -> None:
-        """Checks that the server knows the field `once` of a load. An older one would ignore it, and load twice."""
-        try:
-            self.connection.read("Sources.List", _wire.ListSourcesRequest())
-        except ServerTooOldError:
-            raise ServerTooOldError("the server is too old to load once by a name; upgrade it") from None
+        return past or ""
 
     def upload(self, source: Source, on_progress: Progress | None = None) -> Uploaded:
         """Uploads a file or rows for a later change."""

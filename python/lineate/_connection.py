@@ -26,7 +26,7 @@ from urllib.parse import quote
 
 import grpc
 
-from . import _fork, _wire
+from . import _fork, _release, _wire
 from ._http import LOOKUP, HttpLookups
 from ._local import local_path
 from ._progress import Progress, shown
@@ -305,6 +305,8 @@ class Connection:
         """Where the server is after a connection to it was lost, if that can change."""
         self._is_lost = False
         self._is_closed = False
+        self._is_new_enough = False
+        """Whether all nodes are known to have the release of this package, or a later one."""
         # The project is that of the tables in a query. All other names are sent with theirs.
         self._about_client = Headers(access.token, [("lineate-project", project)] if project else [])
         self.addresses = [_checked(part) for part in address.split(",")]
@@ -385,6 +387,7 @@ class Connection:
                 if not isinstance(error, UnavailableError):
                     # The first request meets any other error, too, and says more about it.
                     self.current = node
+                    self._is_new_enough = not failure and _release.refusal(call.result()) is None
                     if not (failure or self._is_cluster) and call.result().node:
                         # The address may be that of a balancer. The pings of an open channel cannot be changed.
                         self._is_cluster = True
@@ -433,6 +436,11 @@ class Connection:
         `request` is an iterator if the method takes a stream.
         """
         node = self.current if node is None else node
+        if not self._is_new_enough and not method.startswith("Admin."):
+            began_s = time.monotonic()
+            self._check_release(node, timeout_s)
+            if timeout_s is not None:
+                timeout_s = max(timeout_s - (time.monotonic() - began_s), 0.0)
         transport = self._transport(node)
         staleness_us = request.max_staleness_us if method == LOOKUP else 0
         if staleness_us:
@@ -458,6 +466,15 @@ class Connection:
                 self._for_stale_lookups.pop(node, None)
             raise
 
+    def _check_release(self, node: int | None, timeout_s: float | None) -> None:
+        """Asks a node whether it may get requests. A failure counts as one of the request, which retries as usual."""
+        # `Health` needs no token, and no server records it as a read.
+        timeout_s = self.timeout_s if timeout_s is None else timeout_s
+        health = self.call("Admin.Health", _wire.HealthRequest(), timeout_s=timeout_s, node=node)
+        if refusal := _release.refusal(health):
+            raise self._note_failure(self._transport(node), refusal)
+        self._is_new_enough = True
+
     def _failure(self, error: grpc.RpcError, method: str) -> LineateError:
         found = from_rpc(error, method)
         self._is_lost |= found._is_lost_connection
@@ -480,6 +497,8 @@ class Connection:
         self, method: str, request: Any, *, encoded: bool = False, node: int | None = None
     ) -> Generator[Any, None, None]:
         """Sends a request once and returns the stream of replies. With `encoded`, they are bytes."""
+        if not self._is_new_enough:
+            self._check_release(node, None)
         transport = self._transport(node)
         send = self._method(method, node, encoded=encoded, transport=transport)
         call = send(request, metadata=[*self._headers, (KEEP_ALIVE, "1")])

@@ -10,7 +10,7 @@ from . import _pieces, _wire
 from ._client import Client, warn
 from ._connection import Retry
 from ._served import split_schema
-from .errors import LineateError, ResourceExhaustedError, ServerTooOldError, lost_connection
+from .errors import LineateError, ResourceExhaustedError, lost_connection
 from .features import Features
 
 
@@ -42,8 +42,6 @@ def look_up(client: Client, request: Any, entities: Any, refusal: ResourceExhaus
             if not replies:
                 raise lost_connection("its answer has no result")
             break
-        except ServerTooOldError:
-            raise refusal from None
         except LineateError as error:
             retry.wait_if_unavailable(error)
     connection.has_seen(replies[0].read_point_us)

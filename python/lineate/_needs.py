@@ -17,7 +17,7 @@ _TIME = "event_timestamp"
 def explained(error: InvalidError, client: Client, service: str, has: Callable[[str], bool]) -> InvalidError:
     """The error, with all that the service needs if something of it is missing.
 
-    Older servers do not say what is missing. Then `has` tells which columns are there.
+    If the error has no code, `has` tells which columns are there.
     """
     code = error.details.get("code")
     if code not in (None, "missing_key", "missing_request_data"):

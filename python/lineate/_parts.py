@@ -32,7 +32,6 @@ from .errors import (
     LineateError,
     NotFoundError,
     ResourceExhaustedError,
-    ServerTooOldError,
     TooManyEntitiesError,
     check_texts,
     lost_connection,
@@ -308,10 +307,7 @@ def begin(
     )
     if wait and snapshot is None:
         _wait_for_refreshes(client.connection, request, on_progress)
-    try:
-        begun = _patience.read(client.connection, "Parts.Begin", request)
-    except ServerTooOldError:
-        raise ServerTooOldError("training sets in parts need a server of release 0.13 or later; upgrade it") from None
+    begun = _patience.read(client.connection, "Parts.Begin", request)
     keys = tuple((key.name, key.type) for key in begun.bucket_keys)
     numbers = _numbers(client.connection) if begun.holders else []
     holders = tuple(tuple(at for at, number in enumerate(numbers) if number in one.nodes) for one in begun.holders)
@@ -329,13 +325,12 @@ def begin(
 
 
 def _wait_for_refreshes(connection: Connection, request: Any, on_progress: Progress | None) -> None:
-    """Waits for the scheduled refreshes that are due. A server before 0.18 cannot wait."""
+    """Waits for the scheduled refreshes that are due."""
 
     def attempt(node: int) -> None:
         connection.follow("Parts.WaitForRefreshes", request, on_progress, node=node)
 
-    with contextlib.suppress(ServerTooOldError):
-        _patience.patiently(attempt, _patience.in_turn(connection, connection.current))
+    _patience.patiently(attempt, _patience.in_turn(connection, connection.current))
 
 
 def _numbers(connection: Connection) -> list[int]:

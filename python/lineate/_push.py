@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import queue
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -19,8 +19,6 @@ from .errors import InvalidError, LineateError, UnavailableError, lost_connectio
 _IN_FLIGHT = 16
 _BATCH_ROWS = 10_000
 _BATCH_BYTES = 8 * 1024 * 1024
-_TYPED_LINE_REFUSED = "expected one JSON object: trailing characters"
-"""What a server of 4e3c3b71 says about a line that it would store with other values."""
 
 
 @dataclass
@@ -70,12 +68,12 @@ def _next(contents: Iterator[Payload]) -> Payload | None:
 class Push:
     """One push. The session is returned only if every batch was answered, so its next number is certain."""
 
-    def __init__(self, client: Client, opening: Any, goes_on: Callable[[], bool] | None = None) -> None:
+    def __init__(self, client: Client, opening: Any) -> None:
         self._client = client
         self._opening = opening
         self._session = client.sessions.borrow()
         self._may_replace_session = True
-        self._retry = Retry(client.connection, goes_on=goes_on)
+        self._retry = Retry(client.connection)
         self._unanswered: deque[Any] = deque()
         self._result = Pushed()
         self._sent_rows = 0
@@ -89,8 +87,6 @@ class Push:
                 self._connect(contents)
                 is_complete = True
             except LineateError as error:
-                if _TYPED_LINE_REFUSED in error.message:
-                    error._add("the server is older than this package, and cannot read these values; upgrade it")
                 self._prepare_again(error)
         self._client.sessions.give_back(self._session)
         return self._result

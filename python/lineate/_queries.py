@@ -65,7 +65,7 @@ def view_rows_in(sources: Sequence[Source]) -> list[ViewRows]:
 
 
 def inputs_in(client: Client, rows: ViewRows) -> Sequence[Any]:
-    """What some rows were read from. Empty if they are of another store, or the server is older."""
+    """What some rows were read from. Empty if they are of another store."""
     is_of_store = not set(rows._client.connection.addresses).isdisjoint(client.connection.addresses)
     return rows._inputs() if is_of_store else []
 

@@ -1,4 +1,4 @@
-"""The service behind a model. The server finds it for a lookup, unless it is older than 0.9."""
+"""The service behind a model. The server finds it for a lookup."""
 
 from __future__ import annotations
 

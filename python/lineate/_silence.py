@@ -49,7 +49,6 @@ class SilenceWatch:
         self._waits_since_s = time.monotonic()
         if not self._has_begun:
             pause_s = dict(self._call.initial_metadata() or ()).get(KEEP_ALIVE)
-            # Servers of earlier releases send no empty messages.
             self._longest_s = _MISSED * float(pause_s) if pause_s else math.inf
             self._has_begun, self._waits_since_s = True, time.monotonic()
         message = next(self._call, None)

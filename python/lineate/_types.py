@@ -7,7 +7,6 @@ from typing import Any
 
 import pyarrow as pa
 
-from ._columns import as_in_lookups, is_wrapped
 from ._names import name
 
 
@@ -32,11 +31,3 @@ def of_arrow(data_type: pa.DataType) -> str:
         (pa.types.is_large_binary, "bytes"),
     )
     return next((found for fits, found in names if fits(data_type)), "string")
-
-
-def read(column: pa.ChunkedArray, data_type: str) -> pa.ChunkedArray:
-    """A column of a lookup, for a view. Lookups take text for every type, and may take times without a zone."""
-    is_text = pa.types.is_string(column.type) or pa.types.is_large_string(column.type)
-    is_naive = pa.types.is_timestamp(column.type) and column.type.tz is None
-    is_as_in_rows = data_type in ("string", "json") if is_text else not (is_naive or is_wrapped(column.type))
-    return column if is_as_in_rows else as_in_lookups(column)

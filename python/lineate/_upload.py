@@ -108,7 +108,7 @@ def holding_uploads(connection: Connection, files: int) -> Iterator[str]:
         )
     hold = ""
     with contextlib.closing(connection.stream("Store.HoldUploads", _wire.HoldUploadsRequest())) as holds:
-        # If the server is older or unavailable, uploads work without a hold.
+        # If the server is unavailable, uploads work without a hold.
         with contextlib.suppress(LineateError, StopIteration):
             hold = next(holds).hold_id
         yield hold

@@ -21,8 +21,6 @@ from .errors import WrongTypeError
 MISSING_TYPES = ("NoneType", "NaTType", "NAType")
 """The names of the types of None and of the missing values of pandas."""
 _LINE_MARK = "\f"
-_TAGS_MARK = "\v"
-"""Ends a line with tags. A server that does not know them refuses it, instead of storing them as JSON."""
 _TAG = "__lineate"
 _AS_THEY_ARE = frozenset({type(None), bool, int, str})
 _PLAIN = _AS_THEY_ARE | {float, datetime.datetime, datetime.date, datetime.timedelta}
@@ -30,11 +28,6 @@ _CALENDAR_UNITS = ("[Y]", "[M]", "[W]", "[D]")
 _ADVICE = {"Period": "convert it with `.to_timestamp()`"}
 _MICROSECOND = datetime.timedelta(microseconds=1)
 _encode = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
-
-
-class RowWithJsonText(dict[str, Any]):
-    """A row with the text of a JSON document. Its line ends like one with tags, because a server that does not know
-    typed lines would store that text as a string."""
 
 
 def typed_lines(rows: Iterable[Mapping[str, Any]]) -> bytes:
@@ -122,8 +115,7 @@ def _in_utc(time: datetime.datetime) -> datetime.datetime:
 
 
 def _line(row: Mapping[str, Any]) -> str:
-    line = _encode(_typed(row, False))
-    return f"{_LINE_MARK}{line}{_TAGS_MARK if _TAG in line or type(row) is RowWithJsonText else ''}\n"
+    return f"{_LINE_MARK}{_encode(_typed(row, False))}\n"
 
 
 def _of_array(value: Any) -> Any:

@@ -49,7 +49,7 @@ class FeatureBatch(ViewRows):
             except InvalidError as error:
                 if isinstance(error, WrongTypeError) or not is_model(request.service):
                     raise
-                # An older server refuses every model.
+                # The service explains what is missing.
                 self._model, request.service = _served(client, request)
             except LineateError as error:
                 retry.wait_if_unavailable(error)

@@ -167,7 +167,6 @@ def approve(client: Client, node: str, alias: str | None, note: str) -> str:
     if alias is None:
         given = client.change("Lineage.Approve", _wire.ApproveRequest(node=client.node(node), note=note))
     else:
-        # A method of its own, which an older server refuses instead of dropping the alias.
         request = _wire.ApproveForRequest(node=client.node(node), alias=alias, note=note)
         given = client.change("Approvals.Approve", request)
     warn((), [given.warning] if given.warning else [])

@@ -152,7 +152,8 @@ class TooManyEntitiesError(ResourceExhaustedError):
 
 
 class ServerTooOldError(LineateError):
-    """The server is older than this package, and does not know the request."""
+    """The server, or a node of its cluster, is older than this package. The request was not sent. Upgrade the servers
+    first, or install the package of their release."""
 
     kind = "invalid"
 
@@ -300,11 +301,6 @@ _REFINED: dict[str, type[LineateError]] = {
     "gate": GateError,
 }
 """Classes of their own, by the code of an error."""
-_TEXTS = [
-    (re.compile(r"column `(?P<column>[^`]*)`.* is missing; every row needs all columns", re.S), MissingColumnError),
-    (re.compile(r"column `(?P<column>[^`]*)`: (expected .*, found |.* does not fit )", re.S), WrongTypeError),
-]
-"""The same for invalid requests to older servers, which send no codes, by the message."""
 
 _INTERRUPTED = re.compile(
     r"the upload was interrupted|the request ended before its last piece"
@@ -411,9 +407,7 @@ def from_rpc(error: grpc.RpcError, method: str) -> LineateError:
     if code == grpc.StatusCode.DEADLINE_EXCEEDED:
         return timed_out(method)
     if code == grpc.StatusCode.UNIMPLEMENTED:
-        return ServerTooOldError(
-            f"the server does not know `{method}`, so it is older than this package; upgrade the server"
-        )
+        return InvalidError(f"the server does not know `{method}`; check that it is a server of Lineate")
     if "larger than max" in text or "too large" in text:
         return ResourceExhaustedError(f"the request or its answer is too large; split it ({text})")
     return _OTHERS.get(code, InternalError)(text)
@@ -431,11 +425,5 @@ def _from_detail(detail: Any) -> LineateError:
     retry_after_s = detail.retry_after_us / 1e6 if detail.HasField("retry_after_us") else None
     kind, details = _CLASSES.get(detail.kind, InternalError), dict(detail.details)
     message = in_python(detail.message)
-    if "code" in details:
-        kind = _REFINED.get(details["code"], kind)
-    elif kind is InvalidError:
-        for text, refined in _TEXTS:
-            if found := text.search(message):
-                kind, details = refined, details | found.groupdict()
-                break
+    kind = _REFINED.get(details.get("code", ""), kind)
     return kind(message, details=details, remedy=detail.remedy, retry_after_s=retry_after_s)

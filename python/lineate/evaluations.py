@@ -19,7 +19,7 @@ from ._progress import Progress
 from ._queries import RowsSource
 from ._rows import TableSource, source, stored_rows
 from ._upload import Source, file_source
-from .errors import InvalidError, LineateError, ServerTooOldError, WrongTypeError, check_texts, unexpected
+from .errors import InvalidError, LineateError, WrongTypeError, check_texts, unexpected
 from .predictions import _values
 from .statistics import Statistics
 from .training_set import TrainingSet, TrainingSetFacts, _Part
@@ -145,16 +145,12 @@ def evaluate(
     while True:
         request.outputs_upload_id = client.upload(content, on_progress).upload_id
         try:
-            found = Evaluation(client, client.connection.follow("Models.Evaluate", request, on_progress))
+            return Evaluation(client, client.connection.follow("Models.Evaluate", request, on_progress))
         except LineateError as error:
             if error._remedy == UPLOAD:
                 retry.count(error)
             else:
                 retry.wait_if_unavailable(error)
-            continue
-        if (found.split, found.group) != (split, group or None):
-            raise ServerTooOldError("the server has evaluated the outputs without their part and groups; upgrade it")
-        return found
 
 
 def _warn_if_reordered(outputs: Any) -> None:

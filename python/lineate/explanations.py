@@ -243,9 +243,6 @@ def _request(client: Client, node: str | Load | Iterable[str | Load], since_us: 
         name = one.node if isinstance(one, Load) else one
         check_texts(node=name)
         nodes.append(client.node(name))
-    # Earlier servers only know the field for a single node.
-    if len(nodes) == 1:
-        return _wire.RecallPredictionsRequest(node=nodes[0], since_us=since_us)
     return _wire.RecallPredictionsRequest(nodes=nodes, since_us=since_us)
 
 
@@ -291,5 +288,5 @@ def _table(predictions: Any) -> pa.Table:
 
 
 def _read[Read: (ExplainedFeature, Explanation)](kind: type[Read], document: dict[str, Any]) -> Read:
-    """Ignores what later servers add. What earlier servers lack keeps its default."""
+    """Ignores what later servers add."""
     return kind(**{field.name: document[field.name] for field in dataclasses.fields(kind) if field.name in document})

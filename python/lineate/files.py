@@ -71,7 +71,7 @@ def _stated(files: FileOptions | None) -> dict[str, Any]:
 
 
 def _message(files: FileOptions | None) -> Any:
-    """The options in a request. None if none is stated, so that older servers take it."""
+    """The options in a request. None if none is stated."""
     stated = _stated(files)
     return _wire.FileOptions(**stated) if stated else None
 

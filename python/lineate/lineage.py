@@ -176,8 +176,6 @@ def diff(client: Client, left: str, right: str) -> Diff:
         for remarks in (reply.data.caveats, reply.data.withdrawals)
     )
     incomplete = reply.data.incomplete or None
-    if not reply.HasField("data") and (differences or only_left or only_right):
-        incomplete = "this server is too old to say whether both sides read the same rows from shared records"
     return Diff(
         reply.left.title, reply.right.title, differences, only_left, only_right, caveats, withdrawals, incomplete
     )

@@ -40,7 +40,7 @@ class Plan:
     """What has to be confirmed: services that answer differently, sources that start anew, rows that are removed."""
     catalog_version: int
     project: str = ""
-    """The project of the definitions. It is empty if the server is older than release 0.14."""
+    """The project of the definitions."""
     _was_printed: bool = field(default=False, init=False, compare=False)
 
     @classmethod

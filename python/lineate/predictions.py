@@ -27,12 +27,11 @@ from . import _columns, _fork, _types, _wire
 from ._values import plain
 from .batch import FeatureBatch
 from .definitions import Duration, duration_us
-from .errors import InvalidError, ServerTooOldError, UnavailableError, WrongTypeError, unexpected
+from .errors import InvalidError, UnavailableError, WrongTypeError, unexpected
 from .features import Features, _ipc
 from .rows import without_extensions
 
 if TYPE_CHECKING:
-    from ._older_log import OlderLog
     from .store import Store
 
 _log = logging.getLogger("lineate")
@@ -184,21 +183,16 @@ class _Table:
     def __init__(self, store: Store, model: str, output: str | None, retention: Duration | None) -> None:
         self._store = store
         self.output = output and output.replace(" ", "").lower()
-        self._older: OlderLog | None = None
         self._warned: set[str] = set()
         self.model = store._client.reference(model.removeprefix("model:"))
         request = _wire.LogPredictionRowsRequest(model=self.model, output_type=self.output)
         if retention:
             request.retention = f"{duration_us(retention)}us"
-        try:
-            # Now, so that the caller sees what is wrong.
-            defined = store._client.connection.read(_METHOD, request)
-        except ServerTooOldError:
-            older = self._use_older(retention)
-            self.model, self.view = older.model, older.view.name
-        else:
-            self.model, self.view = defined.model, defined.view
-            self._warn(defined.notices)
+        # Now, so that the caller sees what is wrong.
+        defined = store._client.connection.read(_METHOD, request)
+        self.model = defined.model
+        self.view: str = defined.view
+        self._warn(defined.notices)
 
     def write(self, service: str, logged: Iterable[_Logged], goes_on: Callable[[], bool]) -> None:
         """Writes predictions with features of one service."""
@@ -231,24 +225,10 @@ class _Table:
 
     def _send_request(self, service: str, own: pa.Table, values: pa.Table, goes_on: Callable[[], bool]) -> None:
         output = self.output or _types.of_arrow(own["output"].type)
-        older = self._older
-        if older is None:
-            request = _wire.LogPredictionRowsRequest(
-                model=self.model, service=service, predictions=_ipc(own), values=_ipc(values), output_type=output
-            )
-            try:
-                self._warn(self._store._client.change(_METHOD, request, goes_on=goes_on).notices)
-                return
-            except ServerTooOldError:
-                # During an upgrade, an older node can become the leader.
-                older = self._use_older(None)
-        self._warn(older.write(service, own, values, output, goes_on))
-
-    def _use_older(self, retention: Duration | None) -> OlderLog:
-        from ._older_log import OlderLog  # It loads the functions of Arrow, which takes long.
-
-        self._older = OlderLog(self._store, self.model, self.output, retention)
-        return self._older
+        request = _wire.LogPredictionRowsRequest(
+            model=self.model, service=service, predictions=_ipc(own), values=_ipc(values), output_type=output
+        )
+        self._warn(self._store._client.change(_METHOD, request, goes_on=goes_on).notices)
 
     def _warn(self, notices: Iterable[Any]) -> None:
         for notice in notices:

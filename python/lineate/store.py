@@ -9,7 +9,6 @@ import functools
 import itertools
 import logging
 import os
-import re
 import sys
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -62,7 +61,6 @@ from .errors import (
     MissingKeyError,
     NotFoundError,
     ResourceExhaustedError,
-    ServerTooOldError,
     UnavailableError,
     WrongTypeError,
     check_texts,
@@ -171,10 +169,7 @@ class Store:
         request = _wire.ApplyRequest(files=files, plan_only=True)
         if upgrade:
             request.upgrade = True
-        planned = self._client.connection.read("Catalog.Apply", request)
-        if upgrade and not planned.latest_revision:
-            raise ServerTooOldError("the server is too old for `upgrade=True`; upgrade the server first")
-        return planned
+        return self._client.connection.read("Catalog.Apply", request)
 
     def apply(
         self,
@@ -206,7 +201,7 @@ class Store:
         files = self._definition_files(definitions)
         planned = self._planned(files, upgrade)
         plan = Plan.of(planned)
-        self._warn_of_other_project(plan, files)
+        self._warn_of_other_project(plan)
         printed = []
         if not quiet or (plan.confirmations and not yes):
             print(plan)
@@ -220,10 +215,7 @@ class Store:
         if plan.confirmations and (yes or is_confirmed("Apply this?")):
             request.confirmed_version = plan.catalog_version
         # Without a confirmation the server refuses, and says why.
-        try:
-            applied = self._client.change("Catalog.ApplyWithProgress", request, on_progress=on_progress)
-        except ServerTooOldError:
-            applied = self._client.change("Catalog.Apply", request)
+        applied = self._client.change("Catalog.ApplyWithProgress", request, on_progress=on_progress)
         self._edits.forget()
         if applied.repeated:
             applied.changes.extend(planned.changes)
@@ -297,13 +289,11 @@ class Store:
             files.append(definitions_file(objects if files else _with_views(objects), project))
         return files
 
-    def _warn_of_other_project(self, plan: Plan, files: list[Any]) -> None:
+    def _warn_of_other_project(self, plan: Plan) -> None:
         wanted = self._client.project
         if not wanted or not plan._has_changes():
             return
-        # The plan of a server before release 0.14 does not name its project.
-        lines = (re.search(r"""(?im)^project: *["']?(\w+)""", file.yaml) for file in files)
-        named = plan.project or next((line[1] for line in lines if line), wanted)
+        named = plan.project or wanted
         if named.lower() != wanted.lower():
             text = (
                 f"these definitions change project `{named}`, although the store was opened for `{wanted}`; "
@@ -405,10 +395,8 @@ class Store:
             raise WrongTypeError('`replace` takes the load that it replaces, or `"all"` for all loads of the view')
         check_texts(name=name, once=once, replace=replace, reason=reason)
         _check_columns(columns)
-        if once is not None:
-            if not once or again or replace:
-                raise InvalidError("`once` needs a name that is not empty, and excludes `again` and `replace`")
-            self._client.check_once()
+        if once is not None and (not once or again or replace):
+            raise InvalidError("`once` needs a name that is not empty, and excludes `again` and `replace`")
         try:
             sources = _sources(data, name, on_progress)
         except (NotFoundError, WrongTypeError) as error:
@@ -427,7 +415,6 @@ class Store:
             file_options=self._client.file_options(files),
         )
         if replace == _ALL_LOADS:
-            self._client.check_level_18('`replace="all"`')
             request.replace, request.reason, request.unconfirmed = replace, reason, not yes
         elif replace:
             request.replace, request.reason = self._client.node(replace), reason
@@ -526,7 +513,7 @@ class Store:
             strict=bool(strict),
             allow_absent=bool(allow_absent),
             past=self._client.past(past),
-            file_options=self._client.file_options(files, needs_release=bool(allow_absent)),
+            file_options=self._client.file_options(files),
         )
         with advising(rows), runs.pushing(self, opening.view):
             pushed: Pushed = Push(self._client, opening).run(rows)
@@ -738,7 +725,7 @@ class Store:
             if isinstance(error, WrongTypeError) or not is_model(name):
                 raise
             refusal = error
-        # An older server refuses every model. Otherwise, the service explains what is missing.
+        # The service explains what is missing.
         model, request.service = served_after(refusal, self._client, name, at_us)
         found = self._look_up(request, sent, max_staleness_us)
         return self._recorded(found._of_model(model, request.service)._asked_at(at_us))
@@ -841,7 +828,7 @@ class Store:
             complete_until_us=to_us(complete_until),
             no_wait=not wait,
             spine_name=sources[0].name,
-            file_options=self._client.file_options(files, needs_release=len(sources) > 1),
+            file_options=self._client.file_options(files),
         )
 
         def fill(request: Any, sent: list[Uploaded]) -> None:
@@ -865,10 +852,6 @@ class Store:
                 raise MissingKeyError(f"{error.message}; {needed}", details=error.details) from None
             raise explained(error, self._client, service_name, lambda name: name != error.details["column"]) from None
         found = TrainingSet(self._client, made)
-        if split and not made.split:
-            raise ServerTooOldError(f"{found.name} was created, but the server is too old to split it; upgrade it")
-        if targets and not made.targets:
-            raise ServerTooOldError(f"{found.name} was created, but the server is too old for targets; upgrade it")
         warn(made.notices, [*made.warnings, *found._gaps()])
         return self._used(found)
 

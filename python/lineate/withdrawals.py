@@ -60,8 +60,7 @@ class Withdrawal:
             [model.model for model in message.models],
             {load.load: load.command for load in message.computed},
             [PossiblyAffected(one.node, one.reason, list(one.models)) for one in message.possibly_affected],
-            # A server before 0.8 only counts what it leaves out.
-            message.incomplete or ("some entries are left out" if message.left_out else None),
+            message.incomplete or None,
         )
 
     def __str__(self) -> str:
@@ -95,7 +94,6 @@ def withdraw(
         node=client.node(node), since_us=since_us, until_us=until_us, reason=reason, plan=True
     )
     if file is not None:
-        # An earlier server refuses this node. It would ignore a further field, and withdraw the whole load.
         request.node += f"#{file}"
     report = _send(client, request)
     if not plan and not report.already_withdrawn:
@@ -110,7 +108,7 @@ def withdraw(
 
 
 def confirm_replacement(client: Client, load: str, *, yes: bool) -> None:
-    """Asks the server also if it is confirmed: an earlier release would only load, but it refuses this request."""
+    """Asks the user unless `yes` is set. The warnings about the withdrawal are shown in both cases."""
     planned = _send(client, _wire.WithdrawRequest(node=load, plan=True))
     _confirm(planned, yes=yes)
     warn(planned.notices)

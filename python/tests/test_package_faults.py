@@ -1,18 +1,16 @@
 """The Python package when answers are lost, servers are away, and requests are wrong."""
 
-import contextlib
-import json
 import socket
 import ssl
 import threading
 import time
-from concurrent import futures
 from dataclasses import replace
 from types import SimpleNamespace
 
 import grpc
 import pandas as pd
 import pytest
+from fake_server import answering
 from losing import losing
 from program import Lineate, binary, serving
 
@@ -22,7 +20,6 @@ from lineate._client import Client
 from lineate._connection import Access, Connection, Retry
 from lineate._push import Push
 from lineate._silence import KEEP_ALIVE
-from lineate._values import RowWithJsonText
 from lineate.definitions import duration_s
 from lineate.errors import _from_detail, lost_connection
 
@@ -224,17 +221,8 @@ def test_an_error_says_by_a_code_what_exactly_is_wrong(shared):
         assert (details["code"], details["column"]) == (code, column), raised.value
 
 
-def test_the_errors_of_an_older_server_have_the_same_classes():
-    said = "column `x` (int64) of view `v@v1` is missing; every row needs all columns"
-    for message, expected in [
-        (said, lineate.MissingColumnError),
-        ("row 1, column `x`: expected int64, found `a`", lineate.WrongTypeError),
-        ("mode known needs a time", lineate.InvalidError),
-    ]:
-        error = _from_detail(_wire.ErrorDetail(kind="invalid", message=message))
-        assert type(error) is expected
-        assert error.details == ({} if expected is lineate.InvalidError else {"column": "x"})
-    newer = _wire.ErrorDetail(kind="invalid", message=said, details={"code": "of_a_later_release"})
+def test_a_code_of_a_later_release_keeps_the_class_of_its_kind():
+    newer = _wire.ErrorDetail(kind="invalid", message="wrong", details={"code": "of_a_later_release"})
     assert type(_from_detail(newer)) is lineate.InvalidError
 
 
@@ -256,17 +244,6 @@ def test_lookups_go_to_the_leader_once_it_is_known(monkeypatch):
     # The first answer says who leads, and a search finds the node. When it fails, the one in use answers.
     assert asked == [0, 0, 2, 2, 2, 0, 1]
     assert connection.current == 0
-
-
-@contextlib.contextmanager
-def answering(**methods):
-    """The address of a server with some methods of the store."""
-    handler = grpc.method_handlers_generic_handler("lineate.v1.Store", methods)
-    server = grpc.server(futures.ThreadPoolExecutor(4), handlers=[handler])
-    port = server.add_insecure_port("127.0.0.1:0")
-    server.start()
-    yield f"127.0.0.1:{port}"
-    server.stop(None).wait()
 
 
 def test_a_request_without_an_answer_ends_when_its_time_is_over():
@@ -339,36 +316,6 @@ def test_a_server_that_is_down_is_named(tmp_path):
     with pytest.raises(lineate.UnavailableError, match="127.0.0.1:1.*lineate serve"):
         lineate.connect("127.0.0.1:1")
     assert issubclass(lineate.UnavailableError, ConnectionError)
-
-
-def test_a_server_that_is_too_old_is_named():
-    old = grpc.server(futures.ThreadPoolExecutor(1))
-    port = old.add_insecure_port("127.0.0.1:0")
-    old.start()
-    with lineate.connect(f"127.0.0.1:{port}") as store, pytest.raises(lineate.ServerTooOldError, match="upgrade"):
-        store.views()
-    old.stop(None).wait()
-
-
-def test_a_server_that_does_not_know_typed_lines_refuses_json_text():
-    def push(requests, context):
-        """Reads lines as 4e3c3b71 does."""
-        for request in map(_wire.PushRequest.FromString, requests):
-            if request.HasField("batch"):
-                try:
-                    json.loads(request.batch.ndjson.strip(b" \t\n\f\r"))
-                except ValueError:
-                    why = "line 1: expected one JSON object: trailing characters at column 12"
-                    context.abort(grpc.StatusCode.INVALID_ARGUMENT, why)
-                yield _wire.PushAck(sequence=request.batch.sequence, rows=1).SerializeToString()
-
-    session = _wire.Session(session_id=1, epoch=1).SerializeToString()
-    opening = grpc.unary_unary_rpc_method_handler(lambda request, context: session)
-    with answering(OpenSession=opening, Push=grpc.stream_stream_rpc_method_handler(push)) as address:
-        with lineate.connect(address) as store:
-            assert store.push("v", {"x": "[1]"}) == 1
-            with pytest.raises(lineate.InvalidError, match="the server is older than this package"):
-                store.push("v", RowWithJsonText(x="[1]"))
 
 
 def test_a_run_whose_server_is_gone_raises_the_error_of_its_block(opened, caplog, monkeypatch):

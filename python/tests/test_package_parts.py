@@ -387,15 +387,10 @@ def test_the_types_for_spark_are_those_of_a_delta_table(place):
     assert repr(found.sort_by("sku").to_pylist()) == repr(exported.sort_by("sku").to_pylist())
 
 
-def test_without_pyspark_or_with_an_old_server_the_error_says_what_to_do(store, tmp_path, monkeypatch):
+def test_without_pyspark_the_error_says_what_to_do(store, monkeypatch):
     monkeypatch.setitem(sys.modules, "pyspark", None)
     with pytest.raises(lineate.MissingLibraryError, match="pip install pyspark"):
         lineate.spark.read(None, store, "view:things")
-    unknown = _wire.METHODS["Parts.Begin"]._replace(path="/lineate.v1.Later/Begin")
-    monkeypatch.setitem(_wire.METHODS, "Parts.Begin", unknown)
-    with lineate.connect(store.address) as again, pytest.raises(lineate.ServerTooOldError, match="0.13 or later"):
-        _parts.make(again, [labels(1)], "things", output=tmp_path / "set")
-    assert files(tmp_path) == []
 
 
 def test_what_needs_all_rows_refuses_the_set_by_name(store, tmp_path):

@@ -130,23 +130,6 @@ def test_python_describes_the_settings_and_checks_those_of_a_write(opened):
     assert [len(opened.sql(f"SELECT * FROM {view}__events").to_arrow()) for view in ("plain", "orders")] == [2, 2]
 
 
-def test_python_sends_no_past_to_a_server_that_would_ignore_it(opened, monkeypatch):
-    opened.apply(ORDERS, quiet=True)
-    connection = opened._client.connection
-    read = connection.read
-
-    def read_without_level(method, *arguments, **options):
-        reply = read(method, *arguments, **options)
-        if method == "Store.CheckFileOptions":
-            reply.ClearField("level")
-        return reply
-
-    monkeypatch.setattr(connection, "read", read_without_level)
-    for write in (opened.push, opened.ingest):
-        with pytest.raises(lineate.ServerTooOldError, match="too old for `past`"):
-            write("orders", [KNOWN_ORDER], past="restate")
-
-
 @pytest.mark.parametrize("command", ["push", "ingest"])
 def test_a_command_passes_its_past_on(place, command):
     place.json("apply", "-", stdin=file_of(WITHOUT_CREATED_TIME.document()))

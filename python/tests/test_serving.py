@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import lineate
 import pyarrow as pa
 import pytest
-from lineate._connection import Connection, Retry
+from lineate._connection import Retry
 from losing import losing
 from program import Lineate, clustered, serving
 from shop import ask
@@ -293,16 +293,13 @@ def test_a_request_takes_effect_once_also_at_the_same_time_and_while_the_log_gro
     assert lost and shop.logged("retried", "prediction_id").count(("lost",)) == 1
 
 
-@pytest.mark.parametrize("method", ["Serving.LogPredictionRows", "Store.Push"])
-def test_python_logs_once_after_more_lost_answers_than_a_request_has_attempts(shop, monkeypatch, method):
-    name = "outage_" + method.partition(".")[0].lower()
+def test_python_logs_once_after_more_lost_answers_than_a_request_has_attempts(shop, monkeypatch):
+    name, method = "outage", "Serving.LogPredictionRows"
     log = shop.store.log_predictions(shop.model(name, "people"))
     monkeypatch.setattr(Retry, "_is_used_up", lambda retry, error: True)
     monkeypatch.setattr(lineate.predictions, "_REQUEST_ROWS", 1)
     with losing(shop.address, method, losses=2) as (address, lost), lineate.connect(address) as store:
         log._writer.table._store = store
-        if method == "Store.Push":
-            log._writer.table._use_older(None)
         log.add(shop.store.get("people", {"user_id": [1, 2]}), [0.5, 0.25], ids=["a", "b"])
         assert log.flush(60)
     assert (len(lost), log.left_out, shop.logged(name, "prediction_id")) == (2, 0, [("a",), ("b",)])
@@ -408,19 +405,9 @@ def test_what_cannot_be_logged_is_refused_and_defines_nothing(shop, stub):
     assert shop.post("/v1/predictions", **right)["rows"] == 2
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_python_logs_a_batch_whole_also_with_an_older_server(shop, monkeypatch, is_older):
-    name, call, refused = f"scorer_{is_older}".lower(), Connection.call, []
-
-    def as_older_server(connection, method, request, **options):
-        if method.startswith("Serving.") or (method == "Online.GetFeatures" and request.service.startswith("model:")):
-            refused.append(method)
-            raise (lineate.ServerTooOldError if method.startswith("Serving.") else lineate.InvalidError)("unknown")
-        return call(connection, method, request, **options)
-
+def test_python_logs_a_batch_whole(shop):
+    name = "whole_scorer"
     version = shop.model(name, "people")
-    if is_older:
-        monkeypatch.setattr(Connection, "call", as_older_server)
     log = shop.store.log_predictions(f"{name}@production", most_waiting=10, retention="400d")
     users = list(range(25_000))
     batch = shop.store.get_batch(f"model:{name}", pa.table({"user_id": users, "note": ["other"] * len(users)}))
@@ -429,7 +416,7 @@ def test_python_logs_a_batch_whole_also_with_an_older_server(shop, monkeypatch, 
     past = shop.store.get(f"model:{name}@v1", {"user_id": "4"}, at=START, mode="event")
     log.add(past, -3, request_id="past")
     log.close()
-    assert (past.model, log.model, log.left_out, len(refused)) == (version, version, 0, 2 * is_older)
+    assert (past.model, log.model, log.left_out) == (version, version, 0)
     expected = [(user, user if user < ITEMS else None, user / 2, None, None) for user in users]
     expected += [(24_999, None, -1.0, "top", None), (3, 3, -2.0, "top", None), (4, 4, -3.0, "past", START)]
     assert shop.logged(name, "user_id", "users_age", "output", "request_id", "looked_up_at") == sorted(

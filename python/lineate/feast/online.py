@@ -19,8 +19,7 @@ from feast.repo_config import FeastConfigBaseModel
 from feast.type_map import feast_value_type_to_python_type, python_values_to_proto_values
 
 from .._times import in_calendar
-from .._values import RowWithJsonText
-from ..errors import InvalidError, NotFoundError, ServerTooOldError, UnsupportedError
+from ..errors import InvalidError, NotFoundError, UnsupportedError
 from ..features import MOST_ENTITIES, Features
 from ..store import Store
 from .sources import uncover_pushed
@@ -141,8 +140,8 @@ def _push_rows_of_source(store: Store, view: str, rows: list[dict[str, Any]]) ->
     """The rows keep their created times, so that historical features are those of the source."""
     try:
         store.push(view, rows, past="restate")
-    except (ServerTooOldError, InvalidError):
-        # Every push to an old store restates, and none can in a view with a delay. Any other error comes again.
+    except InvalidError:
+        # No push can restate in a view with a delay. Any other error comes again.
         store.push(view, rows)
 
 
@@ -156,8 +155,7 @@ def _row(table: Table, key: Any, values: dict[str, Any], event: datetime, create
     row[table.view.event_time] = _with_zone(event)
     if table.view.created_time:
         row[table.view.created_time] = created and _with_zone(created)
-    has_json = any(value.WhichOneof("val") in ("json_val", "json_list_val") for value in values.values())
-    return RowWithJsonText(row) if has_json else row
+    return row
 
 
 def _python(value: Any) -> Any:

@@ -35,7 +35,7 @@ from .._rows import TableSource
 from .._upload import FileSource, Source
 from .._values import text
 from ..definitions import View
-from ..errors import InvalidError, LineateError, MissingColumnError, NotFoundError, ServerTooOldError, WrongTypeError
+from ..errors import InvalidError, LineateError, MissingColumnError, NotFoundError, WrongTypeError
 from ..lineage import _DIRECTION_UP
 from ..loads import _send_files
 from ..store import Store
@@ -366,10 +366,7 @@ def _send(store: Store, view: View, source: str, request: Any, uploads: Sequence
     request.view, request.name = store._client.reference(view.name), source + _MARK
     request.run = store._run_id()
     request.earlier_names.append(f"**/*{_MARK}")
-    try:
-        return int(_send_files(store._client, "Store.IngestDifferences", request, uploads, None).rows)
-    except ServerTooOldError:
-        raise ServerTooOldError("the server is too old to compare a source with its view; upgrade it") from None
+    return int(_send_files(store._client, "Store.IngestDifferences", request, uploads, None).rows)
 
 
 def _us(time: datetime) -> int:

@@ -55,7 +55,6 @@ def ingest(
         raise InvalidError("`once` needs a name that is not empty")
     client, name = store._client, name or "pyspark.DataFrame"
     reach = _tasks.Reach.of(frame.sparkSession, store)
-    client.check_once()
     store._edits.warn_if_edited(view)
     schema = _types.schema_for_store(frame, _types_of(store, _name(view), columns or {}))
     request = _wire.IngestRequest(

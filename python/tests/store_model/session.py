@@ -85,6 +85,8 @@ class Session:
         """Starts a server for `data_dir`, and connects to it."""
         if self.is_earlier_release:
             self._running.enter_context(mock.patch.dict(os.environ, LINEATE_BIN=os.environ[EARLIER_PROGRAM]))
+            # The package refuses such a server, but these runs use only what it knows.
+            self._running.enter_context(mock.patch("lineate._release.refusal", return_value=None))
         variables["LINEATE_CACHE_BYTES"] = self.setup.cache_bytes
         if self.setup.has_tiny_parts:
             variables["LINEATE_TEST_TINY_PARTS"] = "1"

@@ -37,7 +37,6 @@ from feast.repo_config import RepoConfig
 from feast.types import Float64, Int32, Int64, Json, Map, String
 
 import lineate
-from lineate._values import typed_lines
 from lineate.feast import sources, views
 from lineate.feast.online import _row
 
@@ -384,13 +383,12 @@ def test_a_source_without_times_is_refused(repository):
             repository.materialize_incremental(NOW.to_pydatetime(), ["benches"])
 
 
-def test_json_text_is_sent_so_that_an_older_server_refuses_it(opened):
+def test_json_text_is_stored_as_a_document(opened):
     view = FeatureView(name="notes", entities=[driver], source=pushed, schema=[Field(name="note", dtype=Json)])
     view.entity_columns = [Field(name="driver_id", dtype=Int64)]
     (table,) = views.define(opened, [view], is_written_online=True)
     key = EntityKey(join_keys=["driver_id"], entity_values=[Value(int64_val=1)])
     row = _row(table, key, {"note": Value(json_val='{"a":1}')}, NOW.to_pydatetime(), None)
-    assert typed_lines([row]).endswith(b"\v\n")
     opened.push(table.view, row)
     assert list(opened.get(table.view.name, {"driver_id": 1})[0].values()) == ['{"a":1}']
 

@@ -17,7 +17,7 @@ use crate::{Intake, Result, conversion_error::excerpt, dialect::Change};
 
 /// The first character of a line of typed JSON. JSON does not allow it, so no other line has it.
 pub const TYPED_LINE: char = '\u{c}';
-/// Can end a typed line that has tags. Servers that do not know tags then refuse the line.
+/// Can end a typed line that has tags. The Python package of 0.19 sends it.
 pub(super) const TAGS_MARK: char = '\u{b}';
 /// The notice about a NaN of Python in a column of floats.
 pub(crate) const NAN_IS_KEPT: &str =
