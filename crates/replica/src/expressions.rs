@@ -115,7 +115,7 @@ pub fn review(compile: Option<CompileExpression>, text: &str, columns: &[(String
 
 /// The same columns, for an expression that is compiled by the rules of a revision.
 pub fn with_revision(columns: &Schema, revision: Revision) -> SchemaRef {
-    Arc::new(columns.clone().with_metadata([(REVISION_KEY.to_owned(), revision.to_string())].into()))
+    Arc::new(columns.clone().with_metadata([(REVISION_KEY.to_owned(), revision.to_string())]))
 }
 
 /// The revision that [`with_revision`] has set, or else the latest one.
