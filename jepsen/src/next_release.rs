@@ -69,7 +69,6 @@ pub(crate) async fn serve(arguments: Arguments) -> Result<()> {
         cluster: Some(cluster),
         signing: SigningOptions::default(),
         sql: None,
-        tasks: None,
         objects: None,
     };
     let failed = |error: lineate_server::Error| Error::Harness(format!("the server failed: {error}"));

@@ -4,7 +4,6 @@
 use std::{io::Write, process::ExitCode};
 
 use lineate_node::sql::SqlPlugin;
-use lineate_server::TaskPlugin;
 use lineate_sources::Connectors;
 
 /// What `--version` prints after the name: `0.10.0 (86c990c0, with SQL) with connectors`. Scripts may parse the parentheses, so these
@@ -35,19 +34,12 @@ const UNSCALED_SQL: Option<SqlPlugin> = Some(SqlPlugin {
     start: |node, timeouts| {
         let memory_bytes = lineate_types::limits::SQL_MEMORY_BYTES;
         let resources = lineate_query::Resources { memory_bytes, ..lineate_query::Resources::default() };
-        lineate_query::start_with(node, timeouts, resources)
+        lineate_query::start(node, timeouts, resources)
     },
     compile: lineate_query::PLUGIN.compile,
 });
 #[cfg(not(feature = "sql"))]
 const UNSCALED_SQL: Option<SqlPlugin> = None;
-
-/// Moves the tasks of joins between nodes.
-#[cfg(feature = "sql")]
-pub(crate) const TASKS: Option<TaskPlugin> =
-    Some(TaskPlugin { run: lineate_query::tasks::run, serve: lineate_query::tasks::serve });
-#[cfg(not(feature = "sql"))]
-pub(crate) const TASKS: Option<TaskPlugin> = None;
 
 /// Reads Kafka, PostgreSQL, Delta tables, warehouses and Iceberg.
 #[cfg(feature = "connectors")]
@@ -81,7 +73,7 @@ pub(crate) fn print_kind_if_asked() -> Option<ExitCode> {
 pub(crate) fn shortcoming() -> Option<String> {
     let parts = [
         (IS_OPTIMISED, "is not optimised"),
-        (SQL.is_some(), "has no SQL, on-demand features or joins on other nodes"),
+        (SQL.is_some(), "has no SQL or on-demand features"),
         (CONNECTORS.is_some(), "reads no Kafka, databases or Delta tables"),
     ];
     let lacks: Vec<&str> = parts.into_iter().filter(|(has, _)| !has).map(|(_, lack)| lack).collect();

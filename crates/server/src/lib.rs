@@ -27,7 +27,7 @@ mod server;
 mod serving;
 mod transport;
 
-pub use cluster::{ClusterOptions, TaskPlugin};
+pub use cluster::ClusterOptions;
 pub use console_relay::ConsoleRelay;
 pub use embedded::{Embedded, Opened};
 pub use lineate_evidence::SigningOptions;
@@ -35,7 +35,7 @@ pub use lineate_node::{Recovery, api::ObjectOptions, grow_into_cluster, peers::R
 pub use lineate_service::catalog::{ExactCase, project_of_file};
 pub use lineate_service::report::report_document;
 pub use lineate_service::{Bounds, Error, ListenAddress, Result, Webhook};
-pub use lineate_state::level::Release;
+pub use lineate_state::level::{Level, Release};
 pub use middleware::AllowedHost;
 pub use server::{ServeOptions, Server};
 pub use transport::tls::TlsOptions;

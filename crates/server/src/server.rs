@@ -23,8 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     cluster::{
-        ClusterOptions, Forwarder, Network, NodesFile, PeerServer, ReadNodes, TaskPlugin, follow_nodes,
-        wait_for_cluster,
+        ClusterOptions, Forwarder, Network, NodesFile, PeerServer, ReadNodes, follow_nodes, wait_for_cluster,
     },
     listener::{Connections, Listener},
     middleware::{AllowedHost, HostCheck},
@@ -69,8 +68,6 @@ pub struct ServeOptions {
     pub signing: SigningOptions,
     /// The engine for queries in SQL and on-demand features; without one they are refused.
     pub sql: Option<SqlPlugin>,
-    /// Moves the tasks of joins between the nodes of a cluster. Without it, this node joins everything itself.
-    pub tasks: Option<TaskPlugin>,
     /// The object store for old files, if there is one.
     pub objects: Option<ObjectOptions>,
 }
@@ -135,7 +132,6 @@ impl Server {
             cluster,
             signing,
             sql,
-            tasks,
             objects,
         } = options;
         let signer = Arc::new(Signer::new(&signing)?);
@@ -162,7 +158,7 @@ impl Server {
                 // Wrong settings must not leave a directory behind.
                 cluster.check()?;
                 let waiting_lock = WaitingLock::take(&data_dir).map_err(lineate_node::Error::from)?;
-                let network = Network::new(cluster, between_nodes, tasks, data_dir)?;
+                let network = Network::new(cluster, between_nodes, data_dir)?;
                 let peers = PeerServer::start(network.clone(), insecure).await?;
                 Store::Member { network, peers, options, waiting_lock }
             }
@@ -216,7 +212,7 @@ impl Server {
         Self { training_set_retention, ..self }
     }
 
-    /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
+    /// Applies the setting `protect_records` (`docs/models/gates.md`), which is on by default.
     #[must_use]
     pub fn with_protect_records(self, protect_records: bool) -> Self {
         Self { protect_records, ..self }
@@ -234,7 +230,7 @@ impl Server {
         Self { sources, ..self }
     }
 
-    /// Sets the providers with which people and workloads sign in (`docs/sign-in.md`).
+    /// Sets the providers with which people and workloads sign in (`docs/operate/sign-in.md`).
     #[must_use]
     pub fn with_providers(self, providers: Option<Providers>) -> Self {
         Self { providers: providers.map(Arc::new), ..self }

@@ -68,7 +68,6 @@ fn without_sql(place: &Place) -> ServeOptions {
         cluster: None,
         signing: SigningOptions::default(),
         sql: None,
-        tasks: None,
         objects: None,
     }
 }

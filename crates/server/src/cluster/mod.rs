@@ -31,7 +31,6 @@ use lineate_state::level::Release;
 use lineate_types::limits;
 
 pub(crate) use forward::{Forwarder, is_for_leader};
-pub use joins::tasks::TaskPlugin;
 pub(crate) use members::full_disk::Retriable;
 pub(crate) use members::nodes_file::{NodesFile, ReadNodes, follow_nodes};
 pub(crate) use members::waiting::wait_for_cluster;

@@ -36,13 +36,13 @@ use tonic::{Code, Request, Status, transport::Channel};
 use uuid::Uuid;
 
 use super::{
-    ClusterOptions, TaskPlugin,
+    ClusterOptions,
     connection::{
         identity::Envelope,
         link::{Link, reason},
         runtime::PeerRuntime,
     },
-    joins::tasks,
+    joins::coordinator,
     sources,
 };
 use crate::transport::tls::NodeTls;
@@ -73,8 +73,6 @@ pub(super) struct Shared {
     pub(super) options: ClusterOptions,
     /// None if the nodes connect in plain text.
     pub(super) tls: Option<NodeTls>,
-    /// Without it, this node neither sends nor runs tasks.
-    pub(super) tasks: Option<TaskPlugin>,
     pub(super) data_dir: PathBuf,
     /// The identity of this node. Changes once, when it becomes a member of a cluster.
     pub(super) member: Arc<watch::Sender<Member>>,
@@ -98,12 +96,7 @@ impl Network {
     ///
     /// # Errors
     /// The directory belongs to another node or to a store that is not a cluster, an address is wrong, or the disk fails.
-    pub(crate) fn new(
-        options: ClusterOptions,
-        tls: Option<NodeTls>,
-        tasks: Option<TaskPlugin>,
-        data_dir: PathBuf,
-    ) -> Result<Self> {
+    pub(crate) fn new(options: ClusterOptions, tls: Option<NodeTls>, data_dir: PathBuf) -> Result<Self> {
         options.check()?;
         let member = identify(&options, &data_dir)?;
         let runtime = PeerRuntime::start().map_err(no_threads)?;
@@ -111,7 +104,6 @@ impl Network {
         let shared = Shared {
             options,
             tls,
-            tasks,
             data_dir,
             member,
             nodes: RwLock::default(),
@@ -454,14 +446,11 @@ impl Peers for Network {
     }
 
     fn match_labels(&self, tasks: Vec<(PeerId, MatchTask)>) -> BoxStream<'static, (usize, MatchedRows)> {
-        tasks::send(self, tasks)
+        coordinator::send(self, tasks)
     }
 
     fn remote_joins(&self) -> RemoteJoins {
-        match self.shared.tasks {
-            Some(_) => self.shared.options.remote_joins,
-            None => RemoteJoins::Never,
-        }
+        self.shared.options.remote_joins
     }
 
     fn file_copies(&self) -> usize {
@@ -672,7 +661,7 @@ mod tests {
             release: Release::THIS,
         };
         let directory = tempfile::tempdir().expect("a directory");
-        let network = Network::new(options, None, None, directory.path().join("node")).expect("starts");
+        let network = Network::new(options, None, directory.path().join("node")).expect("starts");
         let founding = Founding { store_id: Uuid::nil(), voters: Vec::new(), is_done: true };
         network.shared.member.send_modify(|member| member.cluster = Some(founding));
 

@@ -24,9 +24,9 @@ use lineate_node::{
 use lineate_proto::peer::{
     CancelQueryReply, CancelQueryRequest, FetchRequest, FindUsesReply, FindUsesRequest, FindVoidReply,
     FindVoidRequest, FoundReply, Founding, Frame, IdentifyRequest, Identity, KeepReply, KeepRequest,
-    LookUpReply, LookUpRequest, NoteBackupReply, NoteBackupRequest, Piece, PromiseReply, PromiseRequest,
-    ReadReply, ReadRequest, RecordReadsReply, RecordReadsRequest, ReplicateReply, ReportReply, ReportRequest,
-    ShareSignInReply, ShareSignInRequest,
+    LookUpReply, LookUpRequest, MatchTask, NoteBackupReply, NoteBackupRequest, Piece, PromiseReply,
+    PromiseRequest, ReadReply, ReadRequest, RecordReadsReply, RecordReadsRequest, ReplicateReply,
+    ReportReply, ReportRequest, ShareSignInReply, ShareSignInRequest,
     peers_server::{Peers, PeersServer},
     sign_ins_server::{SignIns, SignInsServer},
 };
@@ -42,12 +42,15 @@ use tower::ServiceExt;
 use uuid::Uuid;
 
 use super::{
-    Network, TaskPlugin,
+    Network,
     connection::{
         certificate,
         identity::{Envelope, NOT_FOR_CLIENTS},
     },
-    joins::{join_limiter::JoinLimiter, tasks},
+    joins::{
+        join_limiter::JoinLimiter,
+        worker::{self, TaskOutput},
+    },
     members::founding::Joining,
     network::{SILENCE, names, read},
     sign_ins::SignInPeers,
@@ -71,6 +74,7 @@ struct Served {
     /// The stream of each peer. A new one ends the one before, so that no old message comes after a newer one.
     streams: Arc<Mutex<BTreeMap<PeerId, CancellationToken>>>,
     open: Arc<RwLock<Option<Open>>>,
+    joins: JoinLimiter,
 }
 
 /// An open node, which also takes requests of clients that others pass on.
@@ -95,7 +99,9 @@ impl PeerServer {
         if !address.ip().is_loopback() && !insecure && tls.is_none() {
             return Err(Error::Exposed(address));
         }
-        let served = Served { network: network.clone(), streams: Arc::default(), open: Arc::default() };
+        let joins = JoinLimiter::new(limits::TRAINING_THREADS, limits::REMOTE_JOINS_WAITING);
+        let served =
+            Served { network: network.clone(), streams: Arc::default(), open: Arc::default(), joins };
         let peers = PeersServer::new(served.clone())
             .max_decoding_message_size(limits::PEER_MESSAGE_BYTES + limits::CHUNK_BYTES)
             .max_encoding_message_size(limits::PEER_MESSAGE_BYTES + limits::CHUNK_BYTES);
@@ -105,9 +111,6 @@ impl PeerServer {
         let router = Routes::new(peers).add_service(SignInsServer::new(served.clone())).into_axum_router();
         let router = router.layer(middleware::from_fn_with_state(refused.clone(), count_refusal));
         let mut router = router.fallback(move |request: HttpRequest| others.clone().pass_on(request));
-        if let Some(plugin) = network.shared.tasks {
-            router = router.merge(served.task_routes(plugin));
-        }
         if tls.is_some() {
             router = router.layer(middleware::from_fn_with_state(refused.clone(), certificate::require));
         } else {
@@ -168,18 +171,6 @@ async fn refuse_browsers(State(refused): State<Counter>, request: HttpRequest, n
 }
 
 impl Served {
-    /// The service that runs tasks for other nodes.
-    fn task_routes(&self, plugin: TaskPlugin) -> Router {
-        let served = self.clone();
-        let limiter = JoinLimiter::new(limits::TRAINING_THREADS, limits::REMOTE_JOINS_WAITING);
-        let routes = (plugin.serve)(Arc::new(move |task| {
-            let Open { node, .. } = served.open().ok_or(lineate_node::Error::Cancelled)?;
-            tasks::accept(node, &limiter, task)
-        }));
-        let router = routes.into_axum_router().reset_fallback();
-        router.route_layer(middleware::from_fn_with_state(self.clone(), require_member))
-    }
-
     /// Answers a request of a client that another node passed on.
     async fn pass_on(self, mut request: HttpRequest) -> Result<HttpResponse, Infallible> {
         let metadata = tonic::metadata::MetadataMap::from_headers(request.headers().clone());
@@ -283,6 +274,7 @@ grpc_service! {
     impl Peers for Served, |served, request| {
         type ReplicateStream = ReceiverStream<Result<ReplicateReply, Status>>;
         type FetchStream = Replies<Piece>;
+        type MatchLabelsStream = TaskOutput;
 
         fn identify(IdentifyRequest) -> Identity = served.network.identity();
         fn found(Founding) -> FoundReply = {
@@ -303,6 +295,7 @@ grpc_service! {
         fn read(ReadRequest) -> ReadReply = served.read(request).await?;
         fn fetch(FetchRequest) -> Replies<Piece> = served.fetch(request).await?;
         fn look_up(LookUpRequest) -> LookUpReply = served.look_up(request).await?;
+        fn match_labels(MatchTask) -> TaskOutput = served.match_labels(request)?;
         fn record_reads(RecordReadsRequest) -> RecordReadsReply = served.record_reads(request).await?;
         fn cancel_query(CancelQueryRequest) -> CancelQueryReply = served.cancel_query(request)?;
         fn report(ReportRequest) -> ReportReply = served.report(request).await?;
@@ -464,6 +457,15 @@ impl Served {
         Ok(LookUpReply { rows })
     }
 
+    fn match_labels(&self, request: Request<MatchTask>) -> Result<TaskOutput, Status> {
+        self.check(request.metadata())?;
+        let Open { node, .. } = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
+        let output = worker::accept(&self.joins, request.into_inner(), |task, send| async move {
+            Ok(lineate_training::match_labels(&node, task, send).await?)
+        });
+        Ok(output?)
+    }
+
     async fn record_reads(&self, request: Request<RecordReadsRequest>) -> Result<RecordReadsReply, Status> {
         self.check(request.metadata())?;
         let Open { node, runtime, .. } = self.open().ok_or_else(|| Status::unavailable("it is starting"))?;
@@ -505,17 +507,6 @@ impl Served {
             tokio::task::spawn_blocking(move || lineate_service::certificates::warnings(tls.as_ref()));
         let certificate_warnings = warnings.await.map_err(|ended| Status::internal(ended.to_string()))?;
         Ok(ReportReply { certificate_warnings, ..members::report(&open.node).await? })
-    }
-}
-
-/// Rejects and counts a request unless it comes from another node of the cluster, and is meant for this one.
-async fn require_member(State(served): State<Served>, request: HttpRequest, next: Next) -> HttpResponse {
-    match served.check(&tonic::metadata::MetadataMap::from_headers(request.headers().clone())) {
-        Ok(_) => next.run(request).await,
-        Err(status) => {
-            served.network.shared.refused.inc();
-            status.into_http()
-        }
     }
 }
 

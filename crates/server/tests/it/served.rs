@@ -73,7 +73,6 @@ impl Served {
             cluster: None,
             signing: SigningOptions::default(),
             sql: sql.map(|start| SqlPlugin { start, compile: |_, _| Err(Error::Cancelled) }),
-            tasks: None,
             objects: None,
         };
         let server = Server::bind(options).await.expect("binds");

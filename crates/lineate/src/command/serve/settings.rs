@@ -35,8 +35,6 @@ pub(super) struct Settings {
     pub(super) keep_for_backups: Option<DurationUs>,
     pub(super) training_set_retention: Option<DurationUs>,
     pub(super) protect_records: bool,
-    /// Whether a number of shards was set, which has no effect.
-    pub(super) has_shards: bool,
     pub(super) telemetry: telemetry::Settings,
     pub(super) alerts: Vec<Webhook>,
     pub(super) connections: Connections,
@@ -69,7 +67,6 @@ pub(super) fn resolve(
         resp,
         insecure,
         allowed_hosts,
-        shards,
         tls,
         cache_bytes,
         log_bytes,
@@ -148,7 +145,6 @@ pub(super) fn resolve(
             cluster: clustered(arguments, cluster)?,
             signing: signing_options(arguments, signing, environment),
             sql: crate::this_build::sql(parsed("LINEATE_SCALE_SQL_MEMORY", environment)?),
-            tasks: crate::this_build::TASKS,
             objects: objects::open(objects)?,
         },
         nodes_file,
@@ -159,7 +155,6 @@ pub(super) fn resolve(
             interpreter(variable("LINEATE_PYTHON").map(PathBuf::from).or(python)).as_deref(),
         )?,
         providers: super::oidc::resolve(oidc)?,
-        has_shards: shards.is_some() || variable("LINEATE_SHARDS").is_some(),
         telemetry: telemetry::Settings {
             endpoint: variable("OTEL_EXPORTER_OTLP_ENDPOINT").or(telemetry.endpoint),
             log,

@@ -36,7 +36,8 @@ pub(super) fn check_that_attacks_are_counted(three: &mut Three, number: usize) {
         ("a malformed request", request("Fetch", &right, &[0, 0, 0, 0, 1, 0xff])),
         ("an oversized request", request("Fetch", &right, &[0, 0xff, 0xff, 0xff, 0xff])),
         ("a request for a blob without a hash", request("Fetch", &right, &[0; 5])),
-        ("a task without an envelope", request_to("worker.WorkerService/GetWorkerInfo", "", &[0; 5])),
+        ("a task without an envelope", request("MatchLabels", "", &[0; 5])),
+        ("a task without a view", request("MatchLabels", &right, &[0; 5])),
         ("an invitation to a cluster without an id", request("Join", "", &[0; 5])),
     ] {
         let before = three.wait_for_metric(number, REFUSED, |_| true);
@@ -58,12 +59,8 @@ fn replicate(headers: &str, body: &[u8]) -> Vec<u8> {
 
 /// A request for a method that nodes offer each other.
 fn request(method: &str, headers: &str, body: &[u8]) -> Vec<u8> {
-    request_to(&format!("lineate.peer.v1.Peers/{method}"), headers, body)
-}
-
-fn request_to(path: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let head = format!(
-        "POST /{path} HTTP/1.1\r\nhost: lineate\r\nconnection: close\r\n\
+        "POST /lineate.peer.v1.Peers/{method} HTTP/1.1\r\nhost: lineate\r\nconnection: close\r\n\
          content-type: application/grpc\r\ncontent-length: {}\r\n{headers}\r\n",
         body.len()
     );

@@ -1,14 +1,12 @@
-//! Encodes the tasks that other nodes run, and the parts of their outputs.
+//! Converts tasks, and the parts of their outputs, to and from the messages between nodes.
 
-use bytes::Bytes;
 use lineate_node::peers::{MatchTask, MatchedRows};
 use lineate_proto::{Error, match_mode, peer};
 use lineate_types::{BucketRange, Name, TimestampUs, VersionedName};
-use prost::Message;
 
-pub(in crate::cluster) fn encode_task(task: MatchTask) -> Bytes {
+pub(super) fn task_to_message(task: MatchTask) -> peer::MatchTask {
     let (keys, labels) = task.keys.into_iter().unzip();
-    let message = peer::MatchTask {
+    peer::MatchTask {
         contract_version: task.contract_version,
         project: task.project.to_string(),
         service: task.service.to_string(),
@@ -22,14 +20,12 @@ pub(in crate::cluster) fn encode_task(task: MatchTask) -> Bytes {
         labels,
         times_us: task.times.into_iter().map(|time| time.0).collect(),
         is_verification: task.is_verification,
-    };
-    message.encode_to_vec().into()
+    }
 }
 
 /// # Errors
-/// It is not such a message, or a field is invalid.
-pub(in crate::cluster) fn decode_task(encoded: Bytes) -> Result<MatchTask, Error> {
-    let message = peer::MatchTask::decode(encoded).map_err(|cause| Error::field("task", cause))?;
+/// A field is invalid.
+pub(super) fn task_from_message(message: peer::MatchTask) -> Result<MatchTask, Error> {
     if message.keys.len() != message.labels.len() {
         return Err(Error::field("labels", "there must be one count for each key"));
     }
@@ -51,15 +47,12 @@ pub(in crate::cluster) fn decode_task(encoded: Bytes) -> Result<MatchTask, Error
     })
 }
 
-pub(in crate::cluster) fn encode_rows(rows: MatchedRows) -> Bytes {
+pub(super) fn rows_to_message(rows: MatchedRows) -> peer::MatchedRows {
     let MatchedRows { filled, expired, labels, rows, features } = rows;
-    peer::MatchedRows { filled, expired, labels, rows, features }.encode_to_vec().into()
+    peer::MatchedRows { filled, expired, labels, rows, features }
 }
 
-/// # Errors
-/// It is not such a message.
-pub(in crate::cluster) fn decode_rows(encoded: Bytes) -> Result<MatchedRows, Error> {
-    let message = peer::MatchedRows::decode(encoded).map_err(|cause| Error::field("part", cause))?;
+pub(super) fn rows_from_message(message: peer::MatchedRows) -> MatchedRows {
     let peer::MatchedRows { filled, expired, labels, rows, features } = message;
-    Ok(MatchedRows { filled, expired, labels, rows, features })
+    MatchedRows { filled, expired, labels, rows, features }
 }

@@ -100,7 +100,6 @@ impl Cluster {
                 }),
                 signing: SigningOptions::default(),
                 sql: None,
-                tasks: None,
                 objects: None,
             };
             let provider = ProviderOptions {
@@ -262,9 +261,7 @@ async fn upload(client: &Client, name: &str, content: &'static [u8]) -> Uploaded
 }
 
 fn new_key() -> EcdsaKeyPair {
-    let random = SystemRandom::new();
-    let stored = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).expect("a key");
-    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, stored.as_ref(), &random).expect("a key")
+    EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key")
 }
 
 /// A public key is a tag of one byte, and its two coordinates.

@@ -36,6 +36,7 @@ pub async fn match_labels(
     task: MatchTask,
     send: impl FnMut(MatchedRows) -> NodeResult<()> + Send + 'static,
 ) -> Result<()> {
+    node.cluster().working_level().check()?;
     let matcher = node.clone();
     let matching = |cancellation| async move {
         let snapshot = matcher.reads().snapshot_of_other_node(task.snapshot, task.applied_index).await?;
