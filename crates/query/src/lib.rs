@@ -32,12 +32,13 @@ mod walk;
 use error::{Error, Result};
 pub use executor::execute;
 pub use expression::compile;
-pub use host::{EXECUTOR_COMMAND, Resources, start, start_with};
+pub use host::{EXECUTOR_COMMAND, Resources, start};
 use lineate_node::sql::SqlPlugin;
 
 /// What a program plugs in, so that its servers answer queries and compute on-demand features. The program must call [`execute`] if
 /// its first argument is [`EXECUTOR_COMMAND`].
-pub const PLUGIN: SqlPlugin = SqlPlugin { start, compile };
+pub const PLUGIN: SqlPlugin =
+    SqlPlugin { start: |node, timeouts| start(node, timeouts, Resources::default()), compile };
 
 /// Rows that are computed at a time.
 const BATCH_ROWS: usize = 8_192;

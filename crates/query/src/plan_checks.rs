@@ -51,7 +51,7 @@ const CONSTANT_BYTES: usize = limits::SQL_MEMORY_BYTES / BATCH_ROWS;
 const NESTED_SUBQUERIES: usize = 12;
 
 /// The functions whose comparison with a constant becomes two comparisons of their argument.
-const WITH_RANGE: [&str; 2] = ["date_part", "floor"];
+const WITH_RANGE: [&str; 3] = ["date_part", "date_trunc", "floor"];
 /// The most alternatives of a regular expression that become comparisons.
 const ALTERNATIVES: u64 = 4;
 /// The most items of a list after `IN` that become comparisons.
@@ -145,8 +145,15 @@ fn text_bytes(value: &ScalarValue) -> usize {
 /// The sizes of the columns of a plan. `outer` has the columns of the query around it, if it is a subquery. `total` adds up the
 /// large expressions of the statement.
 fn columns(plan: &LogicalPlan, outer: &Sizes, total: &mut u64) -> EngineResult<Vec<u64>> {
-    if let LogicalPlan::TableScan(scan) = plan {
-        check_table(&scan.table_name)?;
+    match plan {
+        LogicalPlan::TableScan(scan) => check_table(&scan.table_name)?,
+        // This is the engine's own operator, which the corrections do not know. It is only planned after `|>`.
+        LogicalPlan::AsOfJoin(_) => {
+            return Err(passed_on(Error::Invalid(
+                "write `ASOF JOIN` after `FROM`, not after `|>`".to_owned(),
+            )));
+        }
+        _ => {}
     }
     check_columns(plan.schema().fields()).map_err(passed_on)?;
     let (mut visible, mut below) = (outer.clone(), Vec::new());
@@ -213,7 +220,7 @@ fn written_out(expression: &Expr, visible: &Sizes) -> EngineResult<u64> {
     Ok(size)
 }
 
-/// How many copies the optimizer can make of the operand at a position, which has a size (DataFusion 55.3).
+/// How many copies the optimizer can make of the operand at a position, which has a size.
 fn copies(expression: &Expr, position: usize, size: u64) -> u64 {
     match (expression, position) {
         (Expr::Between(_), 0) => 2,

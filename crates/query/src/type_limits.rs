@@ -33,12 +33,19 @@ impl TypePlanner for TypeLimits {
 fn check_written(written: &ast::DataType, levels: usize) -> Result<()> {
     let levels = levels.checked_sub(1).ok_or_else(too_deep)?;
     match written {
-        ast::DataType::Array(ArrayElemTypeDef::SquareBracket(_, Some(_))) => Err(Error::Invalid(
+        ast::DataType::Array(
+            ArrayElemTypeDef::SquareBracket(_, Some(_)) | ArrayElemTypeDef::Qualified(_, Some(_)),
+        ) => Err(Error::Invalid(
             "lists in statements have no fixed length; write `BIGINT[]` instead of `BIGINT[3]`".to_owned(),
         )),
         ast::DataType::Array(
-            ArrayElemTypeDef::SquareBracket(item, None) | ArrayElemTypeDef::AngleBracket(item),
+            ArrayElemTypeDef::SquareBracket(item, None)
+            | ArrayElemTypeDef::Qualified(item, None)
+            | ArrayElemTypeDef::AngleBracket(item),
         ) => check_written(item, levels),
+        ast::DataType::Map(key, value, _) => {
+            [key, value].into_iter().try_for_each(|part| check_written(part, levels))
+        }
         ast::DataType::Struct(fields, _) => {
             fields.iter().try_for_each(|field| check_written(&field.field_type, levels))
         }

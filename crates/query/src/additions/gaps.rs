@@ -14,7 +14,7 @@ use datafusion::{common::utils::take_function_args, error::Result as EngineResul
 
 use super::function::{Function, Parameter};
 
-pub(super) const NAME: &str = "array_gaps";
+const NAME: &str = "array_gaps";
 
 pub(super) const FUNCTIONS: &[Function] = &[Function {
     name: NAME,

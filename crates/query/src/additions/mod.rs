@@ -4,8 +4,7 @@
 //! [functions](function) of their own.
 //!
 //! Invariants:
-//! - release 0.10 refuses each form, so no stored definition changes its values, and a definition with one needs level 11. With
-//!   `array_gaps`, which release 0.17 refuses, it needs level 18;
+//! - the releases before a form was added refused it, so no stored definition changes its values;
 //! - only the fourth revision and later ones have them;
 //! - the checker of certificates has each form that an expression can use (`added_sql.py` in `lineate-evidence`). `dataset certify` predicts
 //!   its results with [`Revision::CHECKER`].
@@ -29,11 +28,10 @@ use datafusion::{
     },
 };
 use function::Function;
-use lineate_state::level::Level;
 use lineate_types::Revision;
 
 use crate::{
-    Error, Result, statement,
+    Error, Result,
     walk::{visit_expressions, visit_expressions_mut},
 };
 
@@ -76,22 +74,6 @@ pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) ->
     if revision.corrects_interval_parts() || is_checker { Ok(()) } else { rewrites::guard_epochs(tree) }
 }
 
-/// The level from which all nodes know the added forms of a statement. Any comparison with a far date counts as one, because only types
-/// show whether it is a time.
-pub(crate) fn level_needed(sql: &str) -> Level {
-    let Ok(mut parsed) = statement::parse(sql) else { return Level::FIRST };
-    let Some(statement) = standard(&mut parsed.statement) else { return Level::FIRST };
-    let has =
-        |is_wanted: fn(&Expr) -> bool| find(&*statement, |part| is_wanted(part).then_some(())).is_some();
-    if has(|part| added_name(part).is_some_and(|name| name == gaps::NAME)) {
-        Level::KEPT_PAST
-    } else if has(|part| added_name(part).is_some() || rewrites::is_far_time(part)) {
-        Level::RANKING_FEATURES
-    } else {
-        Level::FIRST
-    }
-}
-
 fn own_functions() -> impl Iterator<Item = &'static Function> {
     [gaps::FUNCTIONS, json::FUNCTIONS, numbers::FUNCTIONS, times::FUNCTIONS].into_iter().flatten()
 }
@@ -116,7 +98,10 @@ fn standard(statement: &mut Statement) -> Option<&mut ast::Statement> {
     match statement {
         Statement::Statement(statement) => Some(statement.as_mut()),
         Statement::Explain(explain) => standard(&mut explain.statement),
-        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => None,
+        Statement::CopyTo(_)
+        | Statement::CreateExternalTable(_)
+        | Statement::CreateExternalCatalog(_)
+        | Statement::Reset(_) => None,
     }
 }
 
@@ -128,44 +113,6 @@ mod tests {
 
     use super::*;
     use crate::compile;
-
-    #[test]
-    fn only_statements_that_release_10_could_refuse_count_as_added() {
-        for (sql, is_added) in [
-            ("SELECT doc ->> 'a'", true),
-            ("SELECT doc::json", true),
-            ("SELECT 1 FROM t WHERE a IN (SELECT \"year\"(b) FROM u)", true),
-            ("SELECT MD5(a)", true),
-            ("SELECT date_diff('day', a, b)", true),
-            ("SELECT list_filter(a, lambda x: x > 1)", true),
-            ("SELECT t AT TIME ZONE zone", true),
-            ("SELECT t + (INTERVAL '1 day') * n", true),
-            ("SELECT t < DATE '9999-12-31'", true),
-            ("SELECT TIMESTAMP '9999-12-31'", true),
-            ("SELECT coalesce(d, DATE '9999-12-31') > e, CAST('9999-12-31' AS TIMESTAMP(6))", false),
-            ("SELECT t AT TIME ZONE 'UTC' < DATE '2100-12-31'", false),
-            ("SELECT count(*) * 2, year, lambda FROM date WHERE t > now() - INTERVAL '1 day'", false),
-            ("SELECT 'md5(a) -> 1234-5678' -- year(t)", false),
-        ] {
-            assert!(statement::parse(sql).is_ok(), "{sql}");
-            assert_eq!(
-                level_needed(sql),
-                if is_added { Level::RANKING_FEATURES } else { Level::FIRST },
-                "{sql}"
-            );
-        }
-    }
-
-    #[test]
-    fn only_a_call_of_array_gaps_needs_level_18() {
-        for (sql, level) in [
-            ("SELECT md5(a), cardinality(array_filter(ARRAY_GAPS(times), x -> x > 1800))", Level::KEPT_PAST),
-            ("SELECT 1 FROM t WHERE a IN (SELECT \"array_gaps\"(b)[1] FROM u)", Level::KEPT_PAST),
-            ("SELECT array_gaps, 'array_gaps(a)' FROM t", Level::FIRST),
-        ] {
-            assert_eq!(level_needed(sql), level, "{sql}");
-        }
-    }
 
     #[test]
     fn the_functions_that_are_turned_on_are_known() {

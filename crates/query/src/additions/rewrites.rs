@@ -5,7 +5,7 @@ use std::{mem, ops::ControlFlow};
 use datafusion::sql::sqlparser::{
     ast::{
         AccessExpr, BinaryOperator, CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr,
-        FunctionArguments, LambdaFunction, TypedString, Value, ValueWithSpan, Visit, VisitMut,
+        FunctionArguments, LambdaFunction, OrderBySort, TypedString, Value, ValueWithSpan, Visit, VisitMut,
     },
     dialect::GenericDialect,
     parser::Parser,
@@ -138,23 +138,6 @@ pub(super) fn name_of(part: &Expr) -> Option<String> {
 
 pub(super) fn has_template(name: &str) -> bool {
     templates_of(name).next().is_some()
-}
-
-/// Whether a part makes a time of a far constant, or compares something with one. Only types show whether that is a time.
-pub(super) fn is_far_time(part: &Expr) -> bool {
-    match part {
-        Expr::BinaryOp { left, right, .. }
-        | Expr::IsDistinctFrom(left, right)
-        | Expr::IsNotDistinctFrom(left, right) => is_far_constant(left) || is_far_constant(right),
-        Expr::Between { expr, low, high, .. } => {
-            is_far_constant(expr) || is_far_constant(low) || is_far_constant(high)
-        }
-        Expr::InList { expr, list, .. } => is_far_constant(expr) || list.iter().any(is_far_constant),
-        Expr::Case { operand: Some(operand), conditions, .. } => {
-            is_far_constant(operand) || conditions.iter().any(|branch| is_far_constant(&branch.condition))
-        }
-        other => lacks_digits(other),
-    }
 }
 
 /// Makes `epoch` fail for an interval with years, if a tree has an added form that makes intervals. They can come through columns and lists.
@@ -296,7 +279,9 @@ fn take_arguments(name: &str, call: &mut Function) -> Option<Vec<Expr>> {
     }
     let sorted = match call.within_group.as_slice() {
         [] => None,
-        [key] if ["mode", "percentile_disc"].contains(&name) && key.options.asc != Some(false) => {
+        [key]
+            if ["mode", "percentile_disc"].contains(&name) && key.options.sort != Some(OrderBySort::Desc) =>
+        {
             Some(key.expr.clone())
         }
         _ => return None,

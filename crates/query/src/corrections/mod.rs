@@ -1,7 +1,7 @@
 //! What SQL means: the types, settings and rewrites that queries, on-demand features, windows and rules share.
 //!
-//! Every workaround for a wrong result of the query engine (DataFusion 55.3) is in this folder. Each has a test which shows that the
-//! engine alone is still wrong. If that test fails after an update, delete the workaround.
+//! Every workaround for a wrong result of the query engine (DataFusion 56.1) is in this folder. Each has a test which shows that the
+//! engine alone is still wrong. If that test fails after an update, delete the workaround, and keep the released values in [`released`].
 //!
 //! Invariants:
 //! - a plan and a single expression go through the same steps in the same order;
@@ -11,10 +11,9 @@
 //!   later ones add.
 
 mod first_revision;
-pub(crate) mod optional_seconds;
 pub(crate) mod relational;
+mod released;
 mod scalar;
-pub(crate) mod separate_lists;
 pub(crate) mod syntax;
 pub(crate) mod warnings;
 
@@ -28,21 +27,18 @@ use datafusion::{
     execution::{SessionState, SessionStateBuilder, SessionStateDefaults},
     logical_expr::{Expr, LogicalPlan, Operator, ScalarUDF, simplify::SimplifyContext},
     optimizer::{
-        Optimizer, OptimizerRule,
+        AnalyzerRule, OptimizerRule,
         analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercion},
         simplify_expressions::ExprSimplifier,
     },
     prelude::SessionConfig,
 };
 use lineate_types::Revision;
-use optional_seconds::{OptionalSeconds, complete_times};
-use relational::NullSubqueries;
 use scalar::decimals::is_rounded_call;
 pub(crate) use scalar::{
     follows_local_clock, has_float, has_length, has_long_number, is_far, keep_digits, with_compared_numbers,
     with_numbers_of_checker, with_written_names, without_needless_signs,
 };
-use separate_lists::{SeparateLists, separate_lists};
 
 use crate::{Result, additions, type_limits::TypeLimits};
 
@@ -74,37 +70,38 @@ pub(crate) fn for_statements(
 ) -> SessionStateBuilder {
     let revision = rules.revision;
     let engine = for_expressions(rules, config, functions)
-        .with_aggregate_functions(SessionStateDefaults::default_aggregate_functions())
         .with_window_functions(SessionStateDefaults::default_window_functions());
     if !revision.corrects_sql() {
-        return first_revision::for_statements(engine);
+        return first_revision::for_statements(engine, rules);
     }
     let engine = engine
-        .with_aggregate_functions(relational::aggregate_functions(rules.is_wide))
+        .with_aggregate_functions(relational::aggregate_functions(rules))
         .with_physical_optimizer_rules(relational::physical_rules());
-    let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
-        Arc::new(OptionalSeconds),
-        Arc::new(NullSubqueries),
-        Arc::new(SeparateLists),
-        Arc::new(scalar::LateLists),
-    ];
+    let mut own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
     let after_corrections = if revision.tells_subquery_keys_apart() {
-        own.insert(0, Arc::new(relational::SameNames));
+        own.push(Arc::new(relational::SameNames));
         relational::AFTER_CORRECTIONS
     } else {
         relational::AFTER_CORRECTIONS_MERGING_KEYS
     };
-    let optimizer = [own, Optimizer::new().rules, vec![Arc::new(scalar::LateKeys)]].concat();
-    engine.with_optimizer_rules(optimizer).with_analyzer_rules(vec![
+    let optimizer = [own, released::optimizer_rules(), vec![Arc::new(scalar::LateKeys)]].concat();
+    let mut analyzer: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![
+        Arc::new(released::RECURSIVE_TYPES),
         Arc::new(ResolveGroupingFunction::new()),
         Arc::new(relational::BEFORE_COERCION),
         Arc::new(scalar::ChooseTypes(rules)),
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues(rules)),
+        Arc::new(released::RESTORE_VALUES),
         Arc::new(after_corrections),
         Arc::new(relational::PASS_KEYS),
-    ])
+        Arc::new(relational::RENAME_COMPARED),
+    ];
+    if !revision.keeps_floats() {
+        analyzer.insert(1, Arc::new(released::MixedValues));
+    }
+    engine.with_optimizer_rules(optimizer).with_analyzer_rules(analyzer)
 }
 
 /// An engine that plans single expressions for [`simplified`].
@@ -114,9 +111,12 @@ pub(crate) fn for_expressions(
     mut functions: Vec<Arc<ScalarUDF>>,
 ) -> SessionStateBuilder {
     let mut planners = SessionStateDefaults::default_expr_planners();
+    planners.insert(0, Arc::new(released::ZonesAsCasts));
+    functions = functions.into_iter().map(released::with_released_types).collect();
     if rules.revision.corrects_sql() {
         // Otherwise `now()` and `TIMESTAMPTZ` have no zone, and `AT TIME ZONE` takes them for local times.
-        config.options_mut().execution.time_zone = Some(scalar::UTC.to_owned());
+        config.options_mut().execution.time_zone =
+            Some(scalar::UTC.parse().expect("invariant: UTC is a zone"));
         planners.insert(0, Arc::new(scalar::ChooseTypes(rules)));
         functions =
             functions.into_iter().map(|stock| scalar::overloaded(stock, config.options(), rules)).collect();
@@ -149,16 +149,14 @@ pub(crate) fn simplified(
     let simplifier = ExprSimplifier::new(context.build());
     if rules.revision == Revision::CHECKER {
         let read = planned.transform_up(|part| scalar::as_in_checker(part, schema).map(Transformed::yes))?;
-        return Ok(simplifier.simplify(simplifier.coerce(read.data, schema)?)?);
+        return first_revision::with_mistakes(&simplifier, read.data, schema);
     }
     if !rules.revision.corrects_sql() {
         return first_revision::simplified(&simplifier, planned, schema);
     }
     let typed = scalar::choose_types(planned, schema, rules)?.data;
     let corrected = scalar::correct_values(typed, schema, rules)?.data;
-    let separated =
-        complete_times(corrected)?.transform_data(separate_lists)?.transform_data(scalar::late_lists)?;
-    Ok(simplifier.simplify(separated.data)?)
+    Ok(simplifier.simplify(released::restore_values(corrected, schema)?)?)
 }
 
 /// Whether [wide](Rules::is_wide) rules could give a value for a row for which a planned expression fails.

@@ -7,16 +7,22 @@ use datafusion::sql::{
     sqlparser::{
         ast::{Expr, TableFactor, Visitor},
         dialect::{Dialect, GenericDialect, Precedence},
-        keywords::Keyword::{DISTINCT, FROM, IS, NOT, NoKeyword},
+        keywords::Keyword::{DISTINCT, FROM, IS, NOT},
         parser::{Parser, ParserError},
         tokenizer::{Token, TokenWithSpan},
     },
 };
+use lineate_types::Revision;
 
 use crate::{Error, Result, walk};
 
-/// Parses `IS [NOT] DISTINCT FROM`, if that comes next. The parser would take a following `AND` or `OR` into the right operand.
-pub(crate) fn distinct_from(parser: &mut Parser<'_>, left: &Expr) -> Option<Result<Expr, ParserError>> {
+/// Parses `IS [NOT] DISTINCT FROM`, if that comes next. The right operand reaches up to the next `AND` or `OR`, so it has a following
+/// `IS NULL`. In the first revision, it also has these.
+pub(crate) fn distinct_from(
+    parser: &mut Parser<'_>,
+    left: &Expr,
+    revision: Revision,
+) -> Option<Result<Expr, ParserError>> {
     let operator = if parser.parse_keywords(&[IS, DISTINCT, FROM]) {
         Expr::IsDistinctFrom
     } else if parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]) {
@@ -24,7 +30,11 @@ pub(crate) fn distinct_from(parser: &mut Parser<'_>, left: &Expr) -> Option<Resu
     } else {
         return None;
     };
-    let precedence = GenericDialect.prec_value(Precedence::And);
+    let precedence = if revision.corrects_sql() {
+        GenericDialect.prec_value(Precedence::And)
+    } else {
+        GenericDialect.prec_unknown()
+    };
     Some(parser.parse_subexpr(precedence).map(|right| operator(left.clone().into(), right.into())))
 }
 
@@ -36,19 +46,11 @@ pub(crate) fn join_digits(tokens: &mut [TokenWithSpan]) -> Result<()> {
     let mut tokens = tokens.iter_mut().map(|token| &mut token.token).peekable();
     while let Some(token) = tokens.next() {
         let Token::Number(number, _) = token else { continue };
-        let mut alias = String::new();
-        if let Some(Token::Word(word)) = tokens.peek_mut()
-            && word.quote_style.is_none()
-        {
-            // In `1_a`, the underscore begins the alias.
-            if number.ends_with('_') {
-                number.pop();
-                word.value.insert(0, '_');
-                word.keyword = NoKeyword;
-            }
-            alias.clone_from(&word.value);
-        }
-        if is_misread(number, &alias) {
+        let alias = match tokens.peek() {
+            Some(Token::Word(word)) if word.quote_style.is_none() => word.value.as_str(),
+            _ => "",
+        };
+        if is_misread(number, alias) {
             return Err(Error::Invalid(format!(
                 "`{number}{alias}` is not a number; write decimal digits, as in 1000, 1_000 or 1.5e10, and a space before an alias"
             )));
@@ -58,20 +60,15 @@ pub(crate) fn join_digits(tokens: &mut [TokenWithSpan]) -> Result<()> {
     Ok(())
 }
 
-/// Whether a number has a stray underscore, or seems to go on in the word that follows it without a space.
+/// Whether a number seems to go on in the word that follows it without a space.
 fn is_misread(number: &str, alias: &str) -> bool {
     let is_digit = |letter: char| letter.is_ascii_digit();
-    let has_stray = number
-        .match_indices('_')
-        .any(|(at, _)| !number[..at].ends_with(is_digit) || !number[at + 1..].starts_with(is_digit));
     let has_base =
         [(['b', 'B'], 10), (['o', 'O'], 10), (['x', 'X'], 16)].into_iter().any(|(prefix, base)| {
             let digits = alias.strip_prefix(prefix).filter(|digits| !digits.is_empty());
             digits.is_some_and(|digits| digits.chars().all(|letter| letter == '_' || letter.is_digit(base)))
         });
-    has_stray
-        || (number == "0" && has_base)
-        || alias.trim_start_matches(['_', 'e', 'E']).starts_with(is_digit)
+    (number == "0" && has_base) || alias.trim_start_matches(['_', 'e', 'E']).starts_with(is_digit)
 }
 
 /// Refuses `TABLESAMPLE`, for which the engine returns all rows.

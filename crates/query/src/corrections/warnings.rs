@@ -13,10 +13,7 @@ use datafusion::{
     logical_expr::{
         BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast, utils::merge_schema,
     },
-    optimizer::{
-        AnalyzerRule,
-        analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercionRewriter},
-    },
+    optimizer::{AnalyzerRule, analyzer::resolve_grouping_function::ResolveGroupingFunction},
 };
 use lineate_node::sql::WRONG_VALUES;
 use lineate_types::DIVIDED_LENGTH;
@@ -24,6 +21,7 @@ use lineate_types::DIVIDED_LENGTH;
 use super::{
     Rules,
     relational::{BEFORE_COERCION, confused_names, has_merged_keys},
+    released,
     scalar::{
         ChooseTypes, chain_of, choose_types, exact_arithmetic::lost, is_comparison, is_json_field, is_length,
         is_long_number,
@@ -43,7 +41,7 @@ const AMOUNT_DIGITS: u8 = 12;
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.
 pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<BTreeSet<String>> {
-    let coerced = |expression: Expr| expression.rewrite(&mut TypeCoercionRewriter::new(schema));
+    let coerced = |expression: Expr| expression.transform_up(|part| released::coerce(part, schema));
     let mut found = of_expression(&coerced(written.clone())?.data, schema)?;
     if written
         .exists(|part| Ok(ordered_values(part).into_iter().any(is_json_field) && is_text(part, schema)))?

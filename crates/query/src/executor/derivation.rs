@@ -114,7 +114,7 @@ fn of_operator(
         LogicalPlan::Join(join) if matches!(join.join_type, JoinType::RightSemi | JoinType::RightAnti) => {
             (inputs.into_iter().next_back().unwrap_or_default(), computed)
         }
-        LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_) => {
+        LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::Show(_) => {
             return Err(refused("a derived view is the result of a `SELECT`".to_owned()));
         }
         // Each round can move values to other columns.

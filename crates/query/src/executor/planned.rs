@@ -231,7 +231,7 @@ impl Planned {
             match known.remove(&name).flatten() {
                 Some(field) => Field::new(name, field.data_type().clone(), true),
                 None if self.cast_to_time.contains(&name) => Field::new(name, DataType::Utf8, true)
-                    .with_metadata([(CAST_TO_TIME.to_owned(), String::new())].into()),
+                    .with_metadata([(CAST_TO_TIME.to_owned(), String::new())]),
                 None => Field::new(name, DataType::Utf8, true),
             }
         });

@@ -55,7 +55,7 @@ pub(super) fn of_process(host: &Arc<Host>, setup: &Setup) -> Result<Settings> {
         .with_enable_subquery_sort_elimination(false);
     let optimizer = &mut config.options_mut().optimizer;
     optimizer.expand_views_at_output = true;
-    // It would allocate room for as many groups as `LIMIT` says, in each thread (DataFusion 55.3).
+    // It would allocate room for as many groups as `LIMIT` says, in each thread.
     optimizer.enable_topk_aggregation = false;
     // Given the directory itself, the query engine would write to it at once.
     tempfile::env::override_temp_dir(&setup.directory)

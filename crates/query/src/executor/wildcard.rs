@@ -1,6 +1,6 @@
 //! Plans `SELECT *` of one table without listing its columns.
 //!
-//! The query engine replaces `*` by the names of all columns, and each of its passes searches the schema for each name (DataFusion 55.3).
+//! The query engine replaces `*` by the names of all columns, and each of its passes searches the schema for each name.
 //! That takes as long as the square of their number. Such a list changes nothing, so the statement is planned with an empty one, which is
 //! then taken out of the plan.
 //!

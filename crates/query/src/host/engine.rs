@@ -13,7 +13,6 @@ use lineate_node::{
     api::Progress,
     sql::{MayRead, PlannedQuery, Query, QueryRows, SchemaInfo, SqlEngine, SqlTimeouts},
 };
-use lineate_state::level::Level;
 use lineate_types::{Name, limits};
 use tokio::{
     sync::mpsc::{self, error::SendTimeoutError},
@@ -33,7 +32,7 @@ use super::{
     session::{ServedNode, Session},
     tables,
 };
-use crate::{Error, Result, additions, protocol::Purpose};
+use crate::{Error, Result, protocol::Purpose};
 
 /// Characters of a statement that are shown while it runs.
 const SHOWN_CHARACTERS: usize = 1_000;
@@ -85,10 +84,6 @@ impl SqlEngine for Engine {
         with_columns: bool,
     ) -> BoxFuture<'_, lineate_node::Result<Vec<SchemaInfo>>> {
         self.within_timeout(self.listed(may_read, with_columns)).boxed()
-    }
-
-    fn level_needed(&self, statement: &str) -> Level {
-        additions::level_needed(statement)
     }
 }
 

@@ -54,15 +54,7 @@ impl Default for Resources {
 ///
 /// # Errors
 /// The operating system refuses a thread.
-pub fn start(node: Node, timeouts: SqlTimeouts) -> lineate_node::Result<Arc<dyn SqlEngine>> {
-    start_with(node, timeouts, Resources::default())
-}
-
-/// Like [`start`], with other resources.
-///
-/// # Errors
-/// The operating system refuses a thread.
-pub fn start_with(
+pub fn start(
     node: Node,
     timeouts: SqlTimeouts,
     resources: Resources,

@@ -19,7 +19,10 @@ pub(super) fn nest_asof_joins(statement: &mut Statement) {
         }
         Statement::Explain(explain) => nest_asof_joins(&mut explain.statement),
         // They are refused.
-        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => {}
+        Statement::CopyTo(_)
+        | Statement::CreateExternalTable(_)
+        | Statement::CreateExternalCatalog(_)
+        | Statement::Reset(_) => {}
     }
 }
 

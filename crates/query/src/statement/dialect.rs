@@ -5,6 +5,7 @@ use std::{any::TypeId, cell::Cell};
 use datafusion::sql::sqlparser::{
     ast::Expr,
     dialect::{Dialect, GenericDialect, Precedence},
+    keywords::Keyword,
     parser::{Parser, ParserError},
     tokenizer::Token,
 };
@@ -51,14 +52,18 @@ impl Dialect for SqlDialect {
         if steps.is_none() { Some(Err(ParserError::RecursionLimitExceeded)) } else { lambda(parser) }
     }
 
-    /// The arrows of JSON bind like `||`, as in PostgreSQL. The parser would read `doc ->> 'a' = 'b'` as `doc ->> ('a' = 'b')`.
+    /// The arrows of JSON bind like `||`, as in PostgreSQL. The parser would read `doc ->> 'a' || 'b'` as `doc ->> ('a' || 'b')`.
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
-        let is_arrow = matches!(parser.peek_token_ref().token, Token::Arrow | Token::LongArrow);
-        is_arrow.then(|| Ok(self.prec_value(Precedence::MulDivModOp)))
+        match &parser.peek_token_ref().token {
+            Token::Arrow | Token::LongArrow => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
+            // It is no operator here, so it can be an alias.
+            Token::Word(word) if word.keyword == Keyword::GLOB => Some(Ok(self.prec_unknown())),
+            _ => None,
+        }
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, _: u8) -> Option<Result<Expr, ParserError>> {
-        if self.revision.corrects_sql() { distinct_from(parser, left) } else { None }
+        distinct_from(parser, left, self.revision)
     }
 
     fn supports_numeric_literal_underscores(&self) -> bool {

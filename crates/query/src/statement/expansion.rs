@@ -110,7 +110,9 @@ fn visit(statement: &Statement, counter: &mut Counter) {
             CopyToSource::Query(query) => walk::visit(query, counter),
             CopyToSource::Relation(_) => ControlFlow::Continue(()),
         },
-        Statement::CreateExternalTable(_) | Statement::Reset(_) => ControlFlow::Continue(()),
+        Statement::CreateExternalTable(_) | Statement::CreateExternalCatalog(_) | Statement::Reset(_) => {
+            ControlFlow::Continue(())
+        }
     };
 }
 

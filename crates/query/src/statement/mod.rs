@@ -27,7 +27,6 @@ use crate::{
     additions::syntax::mark_lambdas,
     corrections::{
         keep_digits,
-        optional_seconds::add_seconds,
         syntax::{join_digits, refuse_samples},
     },
     walk,
@@ -89,7 +88,6 @@ pub(crate) fn parse_in(sql: &str, revision: Revision) -> Result<Parsed> {
         refuse_samples(&parsed.statement)?;
     }
     nest_asof_joins(&mut parsed.statement);
-    add_seconds(&mut parsed.statement);
     if revision.keeps_digits() {
         keep_digits(&mut parsed.statement);
     }
@@ -108,9 +106,6 @@ pub(crate) fn parse(sql: &str) -> Result<Parsed> {
 pub(crate) fn parse_expression(text: &str, revision: Revision) -> Result<ast::Expr> {
     let wrong = || Error::Invalid(format!("`{text}` is not one expression"));
     let mut parsed = parse_within(&format!("SELECT {text}"), limits::EXPRESSION_TERMS, revision)?;
-    if revision.corrects_sql() {
-        add_seconds(&mut parsed.statement);
-    }
     let parts = expansion(&parsed.statement).parts;
     within("parts of expressions, with their copies for `ALL` and `ANY`", parts, PARTS)?;
     if revision.keeps_digits() {
@@ -191,32 +186,20 @@ fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     Ok(Parsed { statement, parameters })
 }
 
-/// Checks what a `SHOW` statement names. The query engine writes it into the text of another statement, between single quotes, and parses
-/// that without the limits here.
+/// Refuses a `SHOW` of settings, which have paths of the server.
 ///
 /// # Errors
-/// It has a single quote itself, or asks for settings, which show paths of the server.
+/// The statement is one, or could hide one.
 fn check_show(statement: &Statement) -> Result<()> {
-    let shown = match statement {
-        Statement::Explain(explain) => return check_show(&explain.statement),
-        Statement::Statement(statement) => statement.as_ref(),
-        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => return Ok(()),
-    };
-    let has_quote = match shown {
-        ast::Statement::ShowVariable { .. } => return Err(no_settings()),
-        // Otherwise a `SHOW` in it would be planned before it is refused.
-        ast::Statement::Prepare { .. } => return Err(Error::Invalid("PREPARE is not supported".to_owned())),
-        ast::Statement::ShowFunctions { filter: Some(ast::ShowStatementFilter::Like(pattern)) } => {
-            pattern.contains('\'')
-        }
-        ast::Statement::ShowColumns { .. } | ast::Statement::ShowCreate { .. } => {
-            shown.to_string().contains('\'')
-        }
-        _ => false,
-    };
-    match has_quote {
-        true => Err(Error::Invalid("a name in `SHOW` has no single quote".to_owned())),
-        false => Ok(()),
+    match statement {
+        Statement::Explain(explain) => check_show(&explain.statement),
+        Statement::Statement(statement) => match statement.as_ref() {
+            ast::Statement::ShowVariable { .. } => Err(no_settings()),
+            // Otherwise a `SHOW` in it would be planned before it is refused.
+            ast::Statement::Prepare { .. } => Err(Error::Invalid("PREPARE is not supported".to_owned())),
+            _ => Ok(()),
+        },
+        _ => Ok(()),
     }
 }
 
@@ -381,7 +364,6 @@ mod tests {
         let union = vec!["SELECT 1"; limits::SQL_TABLES + 2].join(" UNION ALL ");
         let types = format!("SELECT CAST(1 AS {}INT{})", "ARRAY<".repeat(2_000), ">".repeat(2_000));
         let cube = format!("SELECT 1 FROM t GROUP BY CUBE ({})", vec!["a"; 40].join(", "));
-        let other = format!("x'' OR {}1{}", "position(".repeat(40), ")".repeat(40));
         let all = (0..16).fold("a".to_owned(), |inner, _| format!("({inner} > ALL([true, a]))"));
         let list = |item: &str, count: usize| vec![item; count].join(", ");
         let aliased = format!("SELECT a IN ({}) AS x FROM t", list("7", 1_000));
@@ -403,8 +385,6 @@ mod tests {
             (twice, "recursion"),
             (with, "9 nested `WITH` clauses"),
             (cube, "columns in sets"),
-            (format!("SHOW FUNCTIONS LIKE '{other}'"), "no single quote"),
-            ("EXPLAIN SHOW COLUMNS FROM \"x'y\".information_schema.tables".to_owned(), "no single quote"),
             ("SHOW \"datafusion.runtime.x' OR 'a\"".to_owned(), "settings"),
             ("SELECT $9999999".to_owned(), "parameters"),
             ("SELECT $name".to_owned(), "is not a parameter"),

@@ -58,7 +58,7 @@ fn kill(processes: &[String]) {
 
 fn restart(store: &mut Store, query: Duration, resources: Resources) {
     let timeouts = SqlTimeouts { query, idle: 3 * MINUTE };
-    store.engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    store.engine = lineate_query::start(store.node.clone(), timeouts, resources).expect("starts");
 }
 
 /// The executors of all tests begin here, too.

@@ -34,7 +34,7 @@ async fn spilled(statement: &str) -> Vec<RecordBatch> {
     // With one thread, the memory is divided in the same way on every machine.
     let resources = Resources { memory_bytes: MEMORY_BYTES, threads: NonZeroUsize::MIN, ..resources() };
     let timeouts = SqlTimeouts { query: long, idle: long };
-    let engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    let engine = lineate_query::start(store.node.clone(), timeouts, resources).expect("starts");
     let mut rows = engine.run(query(statement)).await.expect("begins");
     let mut batches = vec![rows.batches.try_next().await.expect("answers").expect("rows")];
     // The query is only a few batches ahead, so it still needs its files.
@@ -74,7 +74,7 @@ async fn sorts_of_several_queries_share_the_memory() {
     // One of these sorts fits.
     let resources = Resources { memory_bytes: 6 * MEMORY_BYTES, threads: NonZeroUsize::MIN, ..resources() };
     let timeouts = SqlTimeouts { query: long, idle: long };
-    let engine = lineate_query::start_with(store.node.clone(), timeouts, resources).expect("starts");
+    let engine = lineate_query::start(store.node.clone(), timeouts, resources).expect("starts");
     let (mut begun, mut spilled) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         let mut rows = engine.run(query(&format!("{} ORDER BY k, t", table()))).await.expect("begins");

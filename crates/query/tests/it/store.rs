@@ -58,7 +58,7 @@ impl Store {
             signing_key: None,
         };
         let node = Node::open(options).await.expect("the store opens");
-        let engine = lineate_query::start_with(node.clone(), timeouts, resources()).expect("starts");
+        let engine = lineate_query::start(node.clone(), timeouts, resources()).expect("starts");
         let store = Self { node, engine, _directory: directory };
         for definitions in [include_str!("../sql/flights.json"), include_str!("../sql/hotels.json")] {
             store.apply(serde_json::from_str(definitions).expect("JSON")).await.expect("applies");
@@ -129,7 +129,9 @@ impl Store {
             run: None,
             window_rows: limits::TRAINING_WINDOW_ROWS,
         };
-        lineate_training::create(&self.node, &tester(), request, Arc::new(|_| ())).await.expect("joins");
+        lineate_training::create(&self.node, &tester(), request, Default::default(), Arc::new(|_| ()))
+            .await
+            .expect("joins");
     }
 
     async fn upload(&self, content: String) -> u64 {

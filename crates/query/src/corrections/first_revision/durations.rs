@@ -1,6 +1,6 @@
 //! Makes comparisons of durations with intervals exact.
 //!
-//! The engine converts a duration to an interval that has only nanoseconds, and compares intervals field by field (DataFusion 55.3). So 48
+//! The engine converts a duration to an interval that has only nanoseconds, and compares intervals field by field. So 48
 //! hours would be less than `INTERVAL '1 day'`. Here the days of such a constant become nanoseconds, too.
 
 use arrow::datatypes::{DataType, IntervalMonthDayNano};

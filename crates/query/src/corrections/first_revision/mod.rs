@@ -2,43 +2,76 @@
 //! also on the wrong ones, so nothing here may change them.
 
 mod durations;
+mod operators;
+mod simplifier;
 
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType as ArrowType, Field, FieldRef, TimeUnit};
 use datafusion::{
-    common::{DFSchema, tree_node::TreeNode},
+    common::{
+        DFSchema,
+        tree_node::{Transformed, TreeNode},
+    },
     error::Result as EngineResult,
     execution::SessionStateBuilder,
-    logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, planner::TypePlanner},
-    optimizer::{Optimizer, OptimizerRule, simplify_expressions::ExprSimplifier},
+    logical_expr::{
+        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, planner::TypePlanner, utils::merge_schema,
+    },
+    optimizer::{
+        ApplyOrder, OptimizerConfig, OptimizerRule,
+        analyzer::{resolve_grouping_function::ResolveGroupingFunction, type_coercion::TypeCoercion},
+        simplify_expressions::ExprSimplifier,
+    },
     sql::sqlparser::ast::{self, TimezoneInfo},
 };
 use durations::{DaysAsHours, days_as_hours, has_computed_interval};
 use lineate_segment::schema::lineate_type;
 use lineate_types::DataType;
 
-use super::{NullSubqueries, OptionalSeconds, SeparateLists, separate_lists::separate_lists};
-use crate::{Error, Result, type_limits::TypeLimits};
+use super::{
+    relational::{self, RENAME_COMPARED},
+    released,
+    scalar::map_computed,
+};
+use crate::{Error, Result, corrections::Rules, type_limits::TypeLimits};
 
 /// Adds the rules for the query of a derived view.
-pub(super) fn for_statements(engine: SessionStateBuilder) -> SessionStateBuilder {
-    let own: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
-        Arc::new(OptionalSeconds),
-        Arc::new(NullSubqueries),
-        Arc::new(SeparateLists),
+pub(super) fn for_statements(engine: SessionStateBuilder, rules: Rules) -> SessionStateBuilder {
+    let before: Vec<Arc<dyn OptimizerRule + Send + Sync>> = vec![
         Arc::new(DaysAsHours),
+        Arc::new(EachExpression { name: "first_simplifier", rewrite: simplifier::simplify }),
+        Arc::new(EachExpression { name: "all_branches", rewrite: operators::compute_all_branches }),
     ];
+    let after = Arc::new(EachExpression { name: "compare_bits", rewrite: simplifier::compare_bits });
     engine
-        .with_optimizer_rules([own, Optimizer::new().rules].concat())
+        .with_aggregate_functions(relational::aggregate_functions(rules))
+        .with_analyzer_rules(vec![
+            Arc::new(released::RECURSIVE_TYPES),
+            Arc::new(released::MixedValues),
+            Arc::new(ResolveGroupingFunction::new()),
+            Arc::new(released::BEFORE_COERCION),
+            Arc::new(TypeCoercion::new()),
+            Arc::new(released::RESTORE_VALUES),
+            Arc::new(operators::MISTAKES),
+            Arc::new(RENAME_COMPARED),
+        ])
+        .with_optimizer_rules([before, released::optimizer_rules(), vec![after]].concat())
         .with_type_planner(Arc::new(StatementTypes))
 }
 
+/// Coerces and simplifies an expression, with the mistakes of this revision.
+pub(super) fn with_mistakes(engine: &ExprSimplifier, planned: Expr, schema: &DFSchema) -> Result<Expr> {
+    let typed = planned.transform_up(|part| released::coerce(part, schema))?.data;
+    check_seconds(&typed)?;
+    let mistaken = simplifier::simplify(released::restore_values(typed, schema)?, schema)?.data;
+    Ok(simplifier::compare_bits(engine.simplify(mistaken)?, schema)?.data)
+}
+
 /// Simplifies an expression. `schema` has only the columns that it uses.
-pub(super) fn simplified(simplifier: &ExprSimplifier, planned: Expr, schema: &DFSchema) -> Result<Expr> {
-    let typed = separate_lists(simplifier.coerce(planned, schema)?)?.data;
+pub(super) fn simplified(engine: &ExprSimplifier, planned: Expr, schema: &DFSchema) -> Result<Expr> {
     // Some functions exist only until they are simplified.
-    let mut simplified = simplifier.simplify(typed)?;
+    let mut simplified = with_mistakes(engine, planned, schema)?;
     // Expressions without these types keep the types and values that they have in stored training sets.
     let uses = |wanted: &DataType| {
         schema.fields().iter().filter_map(|field| lineate_type(field)).any(|input| input.contains(wanted))
@@ -57,6 +90,20 @@ pub(super) fn simplified(simplifier: &ExprSimplifier, planned: Expr, schema: &DF
     Ok(simplified)
 }
 
+/// Refuses a constant time without seconds, which only queries could have.
+fn check_seconds(expression: &Expr) -> Result<()> {
+    let lacks_seconds = |part: &Expr| {
+        matches!(part, Expr::Cast(cast) if matches!(cast.field.data_type(), ArrowType::Timestamp(..))
+            && cast.expr.as_literal().and_then(|time| time.try_as_str().flatten()).is_some_and(released::lacks_seconds))
+    };
+    match expression.exists(|part| Ok(lacks_seconds(part)))? {
+        true => Err(Error::Invalid(
+            "a time needs its seconds in this revision, as in '2024-03-01 12:30:00'".into(),
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Refuses arithmetic on unsigned integers, in which a negative result would become a huge one.
 fn check_unsigned(expression: &Expr, schema: &DFSchema) -> Result<()> {
     let wraps = |part: &Expr| {
@@ -71,6 +118,28 @@ fn check_unsigned(expression: &Expr, schema: &DFSchema) -> Result<()> {
                 .into(),
         )),
         false => Ok(()),
+    }
+}
+
+/// A rule of the optimizer that rewrites each expression. It runs in each pass, because a pass can merge the expressions of several operators.
+#[derive(Debug)]
+struct EachExpression {
+    name: &'static str,
+    rewrite: fn(Expr, &DFSchema) -> EngineResult<Transformed<Expr>>,
+}
+
+impl OptimizerRule for EachExpression {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::BottomUp)
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> EngineResult<Transformed<LogicalPlan>> {
+        let schema = merge_schema(&plan.inputs());
+        map_computed(plan, |expression| (self.rewrite)(expression, &schema))
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) fn pass_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
 }
 
 /// Rewrites a plan from the leaves up, without its lateral subqueries.
-pub(super) fn map_own_operators(
+pub(in crate::corrections) fn map_own_operators(
     plan: LogicalPlan,
     rewrite: impl FnMut(LogicalPlan) -> Rewritten<LogicalPlan>,
 ) -> Rewritten<LogicalPlan> {

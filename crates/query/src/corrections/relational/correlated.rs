@@ -1,7 +1,7 @@
 //! Corrects subqueries that refer to the row of the query around them.
 //!
-//! The engine makes a join of such a subquery, by moving its conditions up past all other operators. That loses the row which an aggregate
-//! has for no input, drops `LIMIT` and `OFFSET`, and lets window functions see the rows of other keys. It does handle a scalar subquery
+//! The engine makes a join of such a subquery, by moving its conditions up past all other operators. After `IN`, it cannot do so for an
+//! aggregate without groups, nor for `LIMIT` and `OFFSET`, and after `EXISTS` it can repeat the outer row. It does handle a scalar subquery
 //! that is just an aggregate. So other forms are written with those, and refused if that is impossible.
 
 use std::sync::Arc;
@@ -212,7 +212,8 @@ fn forbid(what: &str, rows: &LogicalPlan) -> EngineResult<()> {
     )))
 }
 
-fn is_correlated(rows: &LogicalPlan) -> EngineResult<bool> {
+/// Whether the rows of a plan depend on the query around it.
+pub(in crate::corrections) fn is_correlated(rows: &LogicalPlan) -> EngineResult<bool> {
     Ok(!correlations(rows)?.is_empty())
 }
 

@@ -5,7 +5,8 @@ use std::{mem, ops::ControlFlow};
 use datafusion::sql::{
     parser::Statement,
     sqlparser::ast::{
-        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, VisitorMut,
+        Expr, PipeOperator, Query, Select, SelectItem, SetExpr, TableFactor, UnaryOperator, Visit, Visitor,
+        VisitorMut, WindowSpec, WindowType,
     },
 };
 
@@ -22,8 +23,52 @@ pub(super) fn prepare(statement: &mut Statement, doubles_casts: bool) -> Result<
         }
         Statement::Explain(explain) => prepare(&mut explain.statement, doubles_casts),
         // They are refused later.
-        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => Ok(Vec::new()),
+        Statement::CopyTo(_)
+        | Statement::CreateExternalTable(_)
+        | Statement::CreateExternalCatalog(_)
+        | Statement::Reset(_) => Ok(Vec::new()),
     }
+}
+
+/// Refuses a window that extends a named one where the engine does not look the name up. All revisions do.
+///
+/// # Errors
+/// The statement has one.
+pub(super) fn check_windows(statement: &Statement) -> Result<()> {
+    match statement {
+        Statement::Explain(explain) => check_windows(&explain.statement),
+        Statement::Statement(statement) if walk::visit(statement, &mut FindIgnoredWindow).is_break() => {
+            Err(Error::Invalid(
+                "a window after `DISTINCT ON` or `|>` cannot extend a named one; write its `PARTITION BY` and `ORDER BY` out".to_owned(),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+struct FindIgnoredWindow;
+
+impl Visitor for FindIgnoredWindow {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        find_extended_window(&query.pipe_operators)
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+        find_extended_window(&select.distinct)
+    }
+}
+
+fn find_extended_window(clause: &impl Visit) -> ControlFlow<()> {
+    walk::visit_expressions(clause, |part| match part {
+        Expr::Function(call)
+            if matches!(call.over, Some(WindowType::WindowSpec(WindowSpec { window_name: Some(_), .. }))) =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    })
 }
 
 /// Writes a cast twice, if the planner can put one of its own around it. The outer one can then be removed when the types are final.

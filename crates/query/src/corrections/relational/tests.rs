@@ -73,13 +73,15 @@ async fn derived_views_of_the_second_revision_keep_their_values() {
 async fn each_correction_is_still_needed() {
     let state = SessionStateBuilder::new().with_default_features().with_config(config()).build();
     let mut fixed = Vec::new();
-    for (module, statement, right, _) in cases() {
+    for (module, statement, right, _) in cases().filter(|case| case.0 != "kept") {
         let result = run(&state, statement.clone()).await;
         // A case that is refused names the wrong result, because the engine could also learn to compute it.
         let is_wrong = |values: &String| {
             right.split_once(" instead of ").map_or(values != right, |(_, wrong)| values == wrong)
         };
-        if !result.as_ref().map_or_else(|error| error.to_string().contains("Divide by zero"), is_wrong) {
+        // Only these corrections are about statements that fail.
+        let can_fail = ["correlated", "filters_first", "set_comparisons"].contains(&module);
+        if !result.as_ref().map_or(can_fail, is_wrong) {
             fixed.push(format!("{module}: {statement}: {result:?}"));
         }
     }

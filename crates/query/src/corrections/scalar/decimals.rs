@@ -185,7 +185,7 @@ fn is_quotient(number: &DataType) -> bool {
     *number == widest(number, QUOTIENT_SCALE)
 }
 
-pub(super) fn scale_of(number: &DataType) -> i8 {
+pub(in crate::corrections) fn scale_of(number: &DataType) -> i8 {
     if let DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) = number { *scale } else { 0 }
 }
 

@@ -1,6 +1,6 @@
 //! The seconds and days of intervals. This begins with the fifth revision.
 //!
-//! The engine counts 360 days for the `epoch` of a year, and drops the fraction of an interval with more than two seconds.
+//! The engine counts 360 days for the `epoch` of a year. Earlier revisions also drop the fraction of an interval with more than two seconds.
 
 use std::sync::Arc;
 

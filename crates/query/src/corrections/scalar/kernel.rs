@@ -23,7 +23,9 @@ use datafusion::{
 pub(super) static ANY: LazyLock<Signature> = LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
 
 /// A function of one value that keeps nulls.
-pub(super) trait Kernel: Debug + Eq + Hash + Send + Sync + Sized + 'static {
+pub(in crate::corrections) trait Kernel:
+    Debug + Eq + Hash + Send + Sync + Sized + 'static
+{
     /// What `EXPLAIN` calls it.
     const NAME: &'static str;
     /// Whether names of columns leave it out, like a cast. That is needed if it is added before columns get their names.
@@ -42,7 +44,11 @@ pub(super) trait Kernel: Debug + Eq + Hash + Send + Sync + Sized + 'static {
     }
 
     fn call(self, argument: Expr) -> Expr {
-        ScalarUDF::new_from_impl(Function(self)).call(vec![argument])
+        self.function().call(vec![argument])
+    }
+
+    fn function(self) -> ScalarUDF {
+        ScalarUDF::new_from_impl(Function(self))
     }
 }
 

@@ -39,7 +39,10 @@ pub(crate) fn keep_digits(statement: &mut Statement) {
         Statement::Statement(statement) => {
             let _: ControlFlow<()> = walk::visit_mut(statement, &mut KeepDigits);
         }
-        Statement::CopyTo(_) | Statement::CreateExternalTable(_) | Statement::Reset(_) => {}
+        Statement::CopyTo(_)
+        | Statement::CreateExternalTable(_)
+        | Statement::CreateExternalCatalog(_)
+        | Statement::Reset(_) => {}
     }
 }
 

@@ -7,7 +7,7 @@
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, FieldRef};
 use datafusion::{
-    common::{DFSchema, tree_node::TreeNodeRewriter},
+    common::DFSchema,
     error::Result as EngineResult,
     logical_expr::{
         Expr, ExprSchemable, LogicalPlan, cast,
@@ -17,7 +17,6 @@ use datafusion::{
         type_coercion::binary::comparison_coercion,
         when,
     },
-    optimizer::analyzer::type_coercion::TypeCoercionRewriter,
 };
 
 use super::{
@@ -28,6 +27,7 @@ use super::{
     long_numbers::{DOUBLE_DIGITS, LongNumber},
     nullif,
 };
+use crate::corrections::released;
 
 /// One of the values that get a common type.
 pub(super) struct Operand {
@@ -252,7 +252,7 @@ fn convert(
     if !any(DataType::is_floating) || !any(|found| found.is_decimal() || *found == DataType::UInt64) {
         return Ok(());
     }
-    let Ok(mut coerced) = TypeCoercionRewriter::new(schema).f_up(part.clone()) else { return Ok(()) };
+    let Ok(mut coerced) = released::coerce(part.clone(), schema) else { return Ok(()) };
     let wanted: Vec<DataType> = described(&mut coerced.data)?.into_iter().map(|it| it.given).collect();
     let replacement = Replacement::of(operands.iter().zip(&wanted), usage);
     replacement.check(&operands, usage)?;

@@ -13,7 +13,7 @@ mod far_times;
 mod final_types;
 mod float_literals;
 mod interval_parts;
-mod kernel;
+pub(super) mod kernel;
 mod local_clocks;
 mod long_numbers;
 mod magnitudes;
@@ -62,12 +62,11 @@ pub(super) use ordering::LateKeys;
 pub(super) use overloads::overloaded;
 pub(crate) use retyped::without_needless_signs;
 pub(super) use retyped::{is_length, retyped};
-pub(super) use simplifier::{LateLists, late_lists};
 pub(super) use text_numbers::is_json_field;
 pub(crate) use text_numbers::{with_compared_numbers, with_numbers_of_checker};
-pub(super) use times::{UTC, as_in_checker};
+pub(super) use times::{UTC, as_in_checker, is_utc, part_and_value, per_second};
 
-use super::Rules;
+use super::{Rules, released};
 
 type Rewritten = EngineResult<Transformed<Expr>>;
 
@@ -229,7 +228,7 @@ fn choose_operand_types(mut part: Expr, schema: &DFSchema, rules: Rules) -> Engi
         part
     };
     let part = overloads::resolve(part, schema)?;
-    Ok(TypeCoercionRewriter::new(schema).f_up(part)?.data)
+    Ok(released::coerce(part, schema)?.data)
 }
 
 /// Replaces the parts that the engine would compute or simplify wrongly.
@@ -294,13 +293,13 @@ impl TreeNodeRewriter for Corrector<'_> {
         };
         let part = times::correct(part, &first, self.schema)?;
         let part = decimals::correct(part, &first, self.rules);
-        let part = simplifier::protect(part, &first, self.schema)?;
+        let part = simplifier::protect(part, &first);
         Ok(Transformed::yes(arithmetic::checked(part, &first, self.rules)))
     }
 }
 
 /// Changes the expressions of an operator that are not just columns or constants. They keep their names.
-fn map_computed(
+pub(super) fn map_computed(
     plan: LogicalPlan,
     change: impl Fn(Expr) -> Rewritten,
 ) -> EngineResult<Transformed<LogicalPlan>> {
@@ -373,10 +372,17 @@ pub(super) fn is_long_number(part: &Expr) -> bool {
 }
 
 /// Whether an expression has a wanted part.
-fn contains(expression: &Expr, is_wanted: impl Fn(&Expr) -> bool) -> bool {
+pub(super) fn contains(expression: &Expr, is_wanted: impl Fn(&Expr) -> bool) -> bool {
     matches!(expression.exists(|part| Ok(is_wanted(part))), Ok(true))
 }
 
-fn replace(operand: &mut Expr, change: impl FnOnce(Expr) -> Expr) {
+/// Whether an expression has a column, also of a query around it, or the parameter of a lambda.
+pub(super) fn varies(expression: &Expr) -> bool {
+    contains(expression, |part| {
+        matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::LambdaVariable(_))
+    })
+}
+
+pub(super) fn replace(operand: &mut Expr, change: impl FnOnce(Expr) -> Expr) {
     *operand = change(std::mem::take(operand));
 }

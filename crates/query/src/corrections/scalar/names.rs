@@ -16,7 +16,7 @@ const ADDED_CALLS: [(&str, &str); 16] = [
     ("rounded_quotient", " /"),
     ("rounded_product", " *"),
     ("checked_arithmetic", " …"),
-    ("as_written", ","),
+    ("as_released", ","),
     ("canonical", ","),
     ("digits", ","),
     ("exact_arithmetic", " …"),

@@ -19,7 +19,7 @@ use datafusion::{
 };
 
 use super::exact_constants::is_long_decimal;
-use crate::corrections::{Rules, optional_seconds::with_seconds};
+use crate::corrections::Rules;
 
 const IFNULL: &str = "nvl";
 const NVL2: &str = "nvl2";
@@ -100,9 +100,7 @@ impl Overloaded {
         let position = arguments.iter().position(DataType::is_string).filter(|_| self.name() == IFNULL)?;
         let other = arguments.iter().find(|given| !is_kept(given)).filter(|_| arguments.len() == 2)?;
         let text = constants.get(position).copied().flatten().and_then(|value| value.try_as_str().flatten());
-        let fits = |text: &str| {
-            ScalarValue::from(with_seconds(text).as_deref().unwrap_or(text)).cast_to(other).is_ok()
-        };
+        let fits = |text: &str| ScalarValue::from(text).cast_to(other).is_ok();
         Some(if text.is_some_and(fits) { other.clone() } else { DataType::Utf8 })
     }
 

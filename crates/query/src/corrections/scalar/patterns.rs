@@ -1,4 +1,4 @@
-//! Translates the patterns of `SIMILAR TO`, `~` and `to_char` into those for which the engine returns the right result.
+//! Translates the patterns of `SIMILAR TO` and `to_char` into those for which the engine returns the right result.
 
 use arrow::{
     array::{ArrayRef, AsArray, StringArray},
@@ -8,7 +8,7 @@ use arrow::{
 use datafusion::{
     common::{ScalarValue, plan_err},
     error::Result as EngineResult,
-    logical_expr::{BinaryExpr, Expr, Operator, binary_expr},
+    logical_expr::{Expr, Operator, binary_expr},
 };
 
 use super::{kernel::Kernel, replace};
@@ -45,9 +45,7 @@ const WORDS: [(&str, &str); 8] = [
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Pattern {
-    /// The optimizer replaces a match with `.*` by `IS NOT NULL`, which is false for null.
-    Regex,
-    /// The engine takes it for a regular expression, and searches for that.
+    /// The engine ignores the escape character.
     Similar { escape: char },
     /// The engine only knows `strftime`, and returns other formats as they are.
     Time,
@@ -63,13 +61,7 @@ pub(super) fn correct(mut part: Expr, first: &DataType) -> EngineResult<Expr> {
             let operator = if test.negated { Operator::RegexNotMatch } else { Operator::RegexMatch };
             return Ok(binary_expr(*test.expr, operator, *test.pattern));
         }
-        Expr::BinaryExpr(BinaryExpr {
-            op: Operator::RegexMatch | Operator::RegexIMatch,
-            ref mut right,
-            ..
-        }) => Pattern::Regex.apply(right)?,
         Expr::ScalarFunction(ref mut call) => match (call.func.name(), call.args.get_mut(1), first) {
-            ("regexp_like", Some(pattern), _) => Pattern::Regex.apply(pattern)?,
             ("to_char", Some(format), DataType::Duration(_)) => Pattern::Duration.apply(format)?,
             ("to_char", Some(format), _) => Pattern::Time.apply(format)?,
             _ => {}
@@ -91,7 +83,6 @@ impl Pattern {
 
     fn translate(&self, text: &str) -> EngineResult<String> {
         match self {
-            Self::Regex if text == ".*" => Ok(".*?".to_owned()),
             Self::Similar { escape } => similar_as_regex(text, *escape),
             Self::Time if !text.contains('%') => as_strftime(text),
             Self::Duration if !["pretty", "iso8601", ""].contains(&text.to_lowercase().as_str()) => {

@@ -94,7 +94,7 @@ pub(in crate::corrections) fn as_in_checker(mut part: Expr, schema: &DFSchema) -
 }
 
 /// The operands of a call of `date_part`. The unit is in lower case.
-pub(super) fn part_and_value(part: &mut Expr) -> Option<(String, &mut Expr)> {
+pub(in crate::corrections) fn part_and_value(part: &mut Expr) -> Option<(String, &mut Expr)> {
     let Expr::ScalarFunction(call) = part else { return None };
     if call.name() != "date_part" {
         return None;
@@ -103,7 +103,7 @@ pub(super) fn part_and_value(part: &mut Expr) -> Option<(String, &mut Expr)> {
     Some((unit.to_string().trim_matches(['\'', '"']).to_lowercase(), value))
 }
 
-/// Returns what replaces `date_part` of a duration, or corrects its argument. The engine loses the fraction of more than two seconds.
+/// Returns what replaces `date_part` of a duration, or corrects its argument. Its released values lose the fraction of more than two seconds.
 fn correct_part(unit: &str, value: &mut Expr, schema: &DFSchema) -> EngineResult<Option<Expr>> {
     let unit = unit.trim_end_matches('s');
     let own = match value.get_type(schema)? {
@@ -137,7 +137,7 @@ fn correct_part(unit: &str, value: &mut Expr, schema: &DFSchema) -> EngineResult
     })
 }
 
-pub(super) fn per_second(unit: TimeUnit) -> i64 {
+pub(in crate::corrections) fn per_second(unit: TimeUnit) -> i64 {
     match unit {
         TimeUnit::Second => 1,
         TimeUnit::Millisecond => 1_000,
@@ -146,7 +146,7 @@ pub(super) fn per_second(unit: TimeUnit) -> i64 {
     }
 }
 
-pub(super) fn is_utc(zone: &str) -> bool {
+pub(in crate::corrections) fn is_utc(zone: &str) -> bool {
     [UTC, "+00:00"].contains(&zone)
 }
 

@@ -107,7 +107,7 @@ impl Statistics {
     fn plan<'a>(
         &'a self,
         engine: &'a dyn EngineSession,
-        columns: Option<&'a Vec<usize>>,
+        columns: Option<&'a [usize]>,
     ) -> BoxFuture<'a, EngineResult<Arc<dyn ExecutionPlan>>> {
         let planning = async move {
             let mut queries = Vec::new();
@@ -137,7 +137,7 @@ impl TableProvider for Statistics {
     fn scan<'a, 'b, 'c, 'd, 'e>(
         &'a self,
         engine: &'b dyn EngineSession,
-        columns: Option<&'c Vec<usize>>,
+        columns: Option<&'c [usize]>,
         _: &'d [Expr],
         _: Option<usize>,
     ) -> BoxFuture<'e, EngineResult<Arc<dyn ExecutionPlan>>>

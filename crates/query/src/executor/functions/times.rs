@@ -21,7 +21,6 @@ use lineate_types::TimestampUs;
 
 use crate::{
     Error, Result,
-    corrections::optional_seconds::with_seconds,
     error::passed_on,
     executor::{session::Session, table::Table},
     protocol::{TableRef, Time},
@@ -78,8 +77,7 @@ impl TableAt {
             }
             _ => return Err(self.misused()),
         };
-        let complete = value.try_as_str().flatten().and_then(with_seconds).map(ScalarValue::from);
-        match complete.as_ref().unwrap_or(value).cast_to(&timestamp_type()) {
+        match value.cast_to(&timestamp_type()) {
             Ok(ScalarValue::TimestampMicrosecond(Some(micros), _)) if !is_number(&value.data_type()) => {
                 Ok(TimestampUs(micros))
             }

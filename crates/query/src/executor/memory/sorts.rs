@@ -1,7 +1,7 @@
 //! Keeps memory free for the sort keys of rows that are being sorted.
 //!
 //! A sort reserves twice the size of its rows, and spills when the pool refuses more. To spill, it encodes the keys of all these rows, and
-//! fails if they do not fit (DataFusion 55.3). An encoded key has an offset of 8 bytes and a marker for each column, so the keys of narrow
+//! fails if they do not fit. An encoded key has an offset of 8 bytes and a marker for each column, so the keys of narrow
 //! rows are larger than the rows. This pool reserves the difference with each batch, and releases it when the sort begins to merge. Giving
 //! sorts a smaller share of the pool instead would also shorten the runs of wide rows.
 

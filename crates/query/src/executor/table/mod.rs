@@ -165,7 +165,7 @@ impl TableProvider for Table {
     fn scan<'a, 'b, 'c, 'd, 'e>(
         &'a self,
         engine: &'b dyn EngineSession,
-        columns: Option<&'c Vec<usize>>,
+        columns: Option<&'c [usize]>,
         conditions: &'d [Expr],
         limit: Option<usize>,
     ) -> BoxFuture<'e, EngineResult<Arc<dyn ExecutionPlan>>>
@@ -175,7 +175,7 @@ impl TableProvider for Table {
         'c: 'e,
         'd: 'e,
     {
-        let columns = columns.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let columns = columns.map_or_else(|| (0..self.schema.fields().len()).collect(), <[usize]>::to_vec);
         self.plan(engine, columns, conditions, limit)
     }
 }

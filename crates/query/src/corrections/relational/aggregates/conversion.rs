@@ -1,7 +1,7 @@
 //! Lets the engine compute an aggregate in a type in which it is right, and converts the result back.
 //!
-//! Sums wrap around, so they get more bits than any number of rows needs, and only the result must fit. `min` and `max` of floats forget
-//! values after a NaN, so they compare integers with the same order. Averages of decimals are cut off, so they get more digits.
+//! Sums wrap around, so they get more bits than any number of rows needs, and only the result must fit. Averages of decimals are cut off,
+//! so they get more digits.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use arrow::{
     compute::{CastOptions, cast_with_options},
     datatypes::{
         DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Decimal128Type, Decimal256Type,
-        Float64Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, i256,
+        Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, i256,
     },
 };
 use datafusion::{
@@ -64,10 +64,16 @@ impl Conversion {
                 let (Decimal128(_, scale) | Decimal256(_, scale)) = result else { return None };
                 new(widest(scale), cast, narrowed)
             }
-            ("min" | "max", Float32 | Float64) => new(Int64, to_ordered, from_ordered),
             ("percentile_cont", Float32) => new(Float64, cast, cast),
             _ => None,
         }
+    }
+
+    /// Like [`Self::of`], for the first revision. Its median of decimals is cut off toward zero, and that of the engine toward the lower value.
+    pub(super) fn in_first_revision(function: &str, values: &DataType) -> Option<Self> {
+        let ("median", DataType::Decimal128(_, scale)) = (function, values) else { return None };
+        let inner_type = DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale + 1);
+        Some(Self { inner_type, argument: cast, result: without_last_place })
     }
 }
 
@@ -198,20 +204,8 @@ fn unpack_intervals(sums: &ArrayRef, _: &DataType) -> EngineResult<ArrayRef> {
     Ok(Arc::new(sums.as_primitive::<Decimal256Type>().try_unary::<_, IntervalMonthDayNanoType, _>(unpack)?))
 }
 
-fn to_ordered(values: &ArrayRef, _: &DataType) -> EngineResult<ArrayRef> {
-    let ordered = |value: f64| reverse_negatives(value.to_bits().cast_signed());
-    Ok(Arc::new(
-        cast(values, &DataType::Float64)?.as_primitive::<Float64Type>().unary::<_, Int64Type>(ordered),
-    ))
-}
-
-fn from_ordered(values: &ArrayRef, to: &DataType) -> EngineResult<ArrayRef> {
-    let float = |ordered| f64::from_bits(reverse_negatives(ordered).cast_unsigned());
-    let floats: ArrayRef = Arc::new(values.as_primitive::<Int64Type>().unary::<_, Float64Type>(float));
-    cast(&floats, to)
-}
-
-/// The bits of a negative float grow as it gets smaller. This function is its own inverse.
-fn reverse_negatives(bits: i64) -> i64 {
-    if bits < 0 { bits ^ i64::MAX } else { bits }
+fn without_last_place(medians: &ArrayRef, to: &DataType) -> EngineResult<ArrayRef> {
+    let shorten = |digits: i256| (digits / i256::from(10)).as_i128();
+    let short = medians.as_primitive::<Decimal256Type>().unary::<_, Decimal128Type>(shorten);
+    Ok(Arc::new(short.with_data_type(to.clone())))
 }

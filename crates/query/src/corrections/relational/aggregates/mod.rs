@@ -12,7 +12,7 @@ mod sliding;
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, FieldRef};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL128_MAX_SCALE, DataType, FieldRef};
 use conversion::{Conversion, Converted};
 use datafusion::{
     common::ScalarValue,
@@ -27,14 +27,26 @@ use datafusion::{
 };
 use percentile::Percentile;
 
-use crate::corrections::scalar::decimals::{in_256_bits, median_type, quotient_type};
+use crate::corrections::{
+    Rules,
+    scalar::decimals::{in_256_bits, median_type, quotient_type},
+};
 
-/// All aggregate functions of queries. If they are wide, an average of decimals has 256 bits.
-pub(crate) fn aggregate_functions(is_wide: bool) -> Vec<Arc<AggregateUDF>> {
+/// The places that an average of decimals has beyond those of its values, in the first revision.
+const ADDED_PLACES: i8 = 4;
+
+/// All aggregate functions of queries. With wide rules, an average of decimals has 256 bits.
+pub(crate) fn aggregate_functions(rules: Rules) -> Vec<Arc<AggregateUDF>> {
+    let (is_wide, corrects) = (rules.is_wide, rules.revision.corrects_sql());
     let correct = |stock: Arc<AggregateUDF>| {
-        let is_wrong = moments::statistic(stock.name()).is_some()
-            || matches!(stock.name(), "min" | "max" | "median" | "percentile_cont" | "bit_xor");
-        if is_wrong { Arc::new(Corrected { stock, is_wide }.into()) } else { stock }
+        let has_changed = matches!(stock.name(), "avg" | "median" | "percentile_cont" | "bit_xor");
+        let is_wrong = corrects && moments::statistic(stock.name()).is_some();
+        if !has_changed && !is_wrong {
+            return stock;
+        }
+        let is_percentile = stock.name() == "percentile_cont";
+        let signature = if is_percentile { percentile::signature() } else { stock.signature().clone() };
+        Arc::new(Corrected { stock, signature, is_wide, corrects }.into())
     };
     SessionStateDefaults::default_aggregate_functions().into_iter().map(correct).collect()
 }
@@ -42,7 +54,10 @@ pub(crate) fn aggregate_functions(is_wide: bool) -> Vec<Arc<AggregateUDF>> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Corrected {
     stock: Arc<AggregateUDF>,
+    signature: Signature,
     is_wide: bool,
+    /// If not, it only keeps the values and types that `DataFusion` 55 gave the first revision.
+    corrects: bool,
 }
 
 /// How the function of the engine is called in another type.
@@ -53,10 +68,17 @@ struct InnerCall {
 }
 
 impl Corrected {
+    fn conversion(&self, values: &DataType) -> Option<Conversion> {
+        match self.corrects {
+            true => Conversion::of(self.name(), values),
+            false => Conversion::in_first_revision(self.name(), values),
+        }
+    }
+
     /// Returns `None` if the arguments need no conversion.
     fn inner_call(&self, arguments: &[FieldRef]) -> EngineResult<Option<InnerCall>> {
         let Some((first, others)) = arguments.split_first() else { return Ok(None) };
-        let Some(conversion) = Conversion::of(self.name(), first.data_type()) else { return Ok(None) };
+        let Some(conversion) = self.conversion(first.data_type()) else { return Ok(None) };
         let converted = Arc::new(first.as_ref().clone().with_data_type(conversion.inner_type.clone()));
         let arguments = [&[converted], others].concat();
         Ok(Some(InnerCall { conversion, result: self.stock.return_field(&arguments)?, arguments }))
@@ -78,7 +100,8 @@ impl Corrected {
     }
 
     fn is_percentile(&self, call: &AccumulatorArgs<'_>) -> bool {
-        self.name() == "percentile_cont"
+        self.corrects
+            && self.name() == "percentile_cont"
             && call.expr_fields.iter().all(|field| field.data_type().is_floating())
     }
 }
@@ -86,6 +109,12 @@ impl Corrected {
 impl AggregateUDFImpl for Corrected {
     fn return_type(&self, arguments: &[DataType]) -> EngineResult<DataType> {
         match (self.name(), arguments) {
+            // The engine would take 256 bits for an average that needs more than 38 digits.
+            ("avg", &[DataType::Decimal128(digits, scale)]) if !self.corrects => Ok(DataType::Decimal128(
+                (digits + ADDED_PLACES.unsigned_abs()).min(DECIMAL128_MAX_PRECISION),
+                (scale + ADDED_PLACES).min(DECIMAL128_MAX_SCALE),
+            )),
+            _ if !self.corrects => self.stock.return_type(arguments),
             ("avg", [values]) if values.is_decimal() && self.is_wide => {
                 Ok(quotient_type(&in_256_bits(values)))
             }
@@ -108,15 +137,12 @@ impl AggregateUDFImpl for Corrected {
         if self.is_percentile(&call) {
             return self.accumulator(call);
         }
-        self.converted(
-            call,
-            |inner| sliding::accumulator(&self.stock, inner),
-            |converted| Box::new(converted),
-        )
+        let create = if self.corrects { sliding::accumulator } else { sliding::in_first_revision };
+        self.converted(call, |inner| create(&self.stock, inner), |converted| Box::new(converted))
     }
 
     fn groups_accumulator_supported(&self, call: AccumulatorArgs<'_>) -> bool {
-        // For groups, the engine computes `corr` from sums of squares, which cancel.
+        // For groups, the engine computes `corr` in another order, which changes its last digit.
         self.name() != "corr" && !self.is_percentile(&call) && self.stock.groups_accumulator_supported(call)
     }
 
@@ -132,18 +158,23 @@ impl AggregateUDFImpl for Corrected {
     }
 
     fn state_fields(&self, call: StateFieldsArgs<'_>) -> EngineResult<Vec<FieldRef>> {
-        match self.inner_call(call.input_fields)? {
+        let mut fields = match self.inner_call(call.input_fields)? {
             Some(InnerCall { arguments, result, .. }) => self.stock.state_fields(StateFieldsArgs {
                 input_fields: &arguments,
                 return_field: result,
                 ..call
             }),
             None => self.stock.state_fields(call),
+        }?;
+        // The engine also passes the fraction on, which is a constant here.
+        if self.corrects && self.name() == "percentile_cont" {
+            fields.truncate(1);
         }
+        Ok(fields)
     }
 
     fn value_from_stats(&self, call: &StatisticsArgs<'_>) -> Option<ScalarValue> {
-        self.stock.value_from_stats(call).filter(|_| Conversion::of(self.name(), call.return_type).is_none())
+        self.stock.value_from_stats(call).filter(|_| self.conversion(call.return_type).is_none())
     }
 
     fn name(&self) -> &str {
@@ -155,7 +186,7 @@ impl AggregateUDFImpl for Corrected {
     }
 
     fn signature(&self) -> &Signature {
-        self.stock.signature()
+        &self.signature
     }
 
     fn coerce_types(&self, arguments: &[DataType]) -> EngineResult<Vec<DataType>> {

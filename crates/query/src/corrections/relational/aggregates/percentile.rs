@@ -7,14 +7,31 @@ use arrow::{
     datatypes::{Float64Type, Schema},
 };
 use datafusion::{
-    common::ScalarValue,
+    common::{
+        ScalarValue,
+        types::{NativeType, logical_float64},
+    },
     error::Result as EngineResult,
-    logical_expr::{Accumulator, ColumnarValue, function::AccumulatorArgs},
+    logical_expr::{
+        Accumulator, Coercion, ColumnarValue, Signature, TypeSignatureClass, Volatility,
+        function::AccumulatorArgs,
+    },
 };
 
 use crate::corrections::relational::refused;
 
-/// Takes doubles whose NaNs are positive. Its state is a list of them, like that of the engine.
+/// Decimals become doubles, in all revisions. The engine would keep their type, and cut the result off at their last place.
+pub(super) fn signature() -> Signature {
+    let number =
+        |wanted| Coercion::new_implicit(wanted, vec![TypeSignatureClass::Numeric], NativeType::Float64);
+    let arguments =
+        vec![number(TypeSignatureClass::Float), number(TypeSignatureClass::Native(logical_float64()))];
+    Signature::coercible(arguments, Volatility::Immutable)
+        .with_parameter_names(vec!["expr", "percentile"])
+        .expect("invariant: each of the two arguments has a name")
+}
+
+/// Takes doubles whose NaNs are positive. Its state is a list of them.
 #[derive(Debug)]
 pub(super) struct Percentile {
     /// In the order in which they leave a frame.

@@ -37,6 +37,16 @@ pub(super) fn accumulator(
     Ok(Box::new(Sliding(Exact { inner, null, values: 0, copies })))
 }
 
+/// Like [`accumulator`], for the first revision.
+pub(super) fn in_first_revision(
+    stock: &AggregateUDF,
+    call: AccumulatorArgs<'_>,
+) -> EngineResult<Box<dyn Accumulator>> {
+    let is_xor = stock.name() == "bit_xor" && !call.is_distinct;
+    let inner = stock.create_sliding_accumulator(call)?;
+    Ok(if is_xor { Box::new(Sliding(Toggled(inner))) } else { inner })
+}
+
 /// The rows of a frame.
 trait Frame: Debug + Send + Sync + 'static {
     fn enter(&mut self, arguments: &[ArrayRef]) -> EngineResult<()>;
@@ -145,6 +155,28 @@ impl Frame for Exact {
     fn heap_bytes(&self) -> usize {
         self.inner.size()
             + self.copies.as_ref().map_or(0, HashMap::capacity) * size_of::<(ScalarValue, usize)>()
+    }
+}
+
+/// `bit_xor` that takes a leaving row like an entering one. So a frame that only has nulls left gives 0.
+#[derive(Debug)]
+struct Toggled(Box<dyn Accumulator>);
+
+impl Frame for Toggled {
+    fn enter(&mut self, arguments: &[ArrayRef]) -> EngineResult<()> {
+        self.0.update_batch(arguments)
+    }
+
+    fn leave(&mut self, arguments: &[ArrayRef]) -> EngineResult<()> {
+        self.0.update_batch(arguments)
+    }
+
+    fn result(&mut self) -> EngineResult<ScalarValue> {
+        self.0.evaluate()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.0.size()
     }
 }
 

@@ -7,7 +7,6 @@ use lineate_ledger::{
     record::{Access, AccessAction, Kind, ScopedRole},
 };
 use lineate_node::Node;
-use lineate_state::level::Level;
 use lineate_types::{DurationUs, Hash, Name, TimestampUs};
 
 use super::{
@@ -17,7 +16,7 @@ use super::{
         Row, row,
     },
 };
-use crate::{Error, Result, host::session::Session};
+use crate::{Result, host::session::Session};
 
 /// One row for each role that was granted or revoked, and for each change of a share or of how a project is governed.
 pub(super) const GRANTS: SystemTable = SystemTable {
@@ -59,13 +58,6 @@ fn grants(session: &Session, node: &Node, from: Option<u64>) -> Page {
 /// The changes among some entries from a position on, and the position of the next entry. There is none after the last one.
 fn changes(node: &Node, from: u64) -> Result<(Vec<Change>, Option<u64>)> {
     let meta = node.meta().read();
-    // An empty table would say that no caller has been granted anything.
-    if meta.level() < Level::GOVERNANCE {
-        return Err(Error::Invalid(format!(
-            "`system.grants` needs level {} of the store, which all nodes must support; until they are upgraded, use `lineate access list`",
-            Level::GOVERNANCE
-        )));
-    }
     let ledger = meta.ledger();
     let (mut changes, mut rows, mut next) = (Vec::new(), 0, None);
     for entry in ledger.graph().entries_from(from).take(PAGE_ROWS) {
