@@ -1,24 +1,15 @@
-"""The histories of one order that mix routes or options: restatements, replacements, held rows and an upgrade.
+"""The histories of one order that mix routes or options: restatements, replacements and held rows."""
 
-`cluster_before.tar.gz` has the directory of `lineate cluster up` from release 0.17, with nothing in its store.
-"""
-
-import contextlib
-import json
 import secrets
-import tarfile
 import warnings
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 
 import lineate
 import pyarrow as pa
 import pytest
 from history_table.histories import DAY, SECOND
 from history_table.routes import TIMESTAMP
-from program import free_port, serving, turn_for_cluster
-from test_derived_views import eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -158,45 +149,3 @@ def test_the_correction_of_a_held_row_is_a_change_and_outlasts_its_release(share
     released = None if times == "absent" else 100
     assert order.lookups == [None, 70, 70]
     assert order.labels() == [released, released, 70, 70]
-
-
-@pytest.mark.long
-def test_pushes_restate_and_say_so_until_all_nodes_are_upgraded(tmp_path):
-    with tarfile.open(Path(__file__).with_name("cluster_before.tar.gz")) as archive:
-        archive.extractall(tmp_path, filter="data")
-    with turn_for_cluster(), contextlib.ExitStack() as running:
-        port = free_port(1, 2)
-        nodes = {node: f"127.0.0.1:{port + node - 1}" for node in (1, 2, 3)}
-
-        def start(node: int):
-            settings = tmp_path / f"node-{node}.yaml"
-            settings.write_text(json.dumps({"cluster": {"node": node, "nodes": nodes, "election_timeout": "4s"}}))
-            return running.enter_context(serving(tmp_path, f"cluster/node-{node}", LINEATE_CONFIG=settings.name))
-
-        def level() -> int:
-            return first.client.json("cluster", "status")["level"]
-
-        # The level cannot rise while the third node is away.
-        first, second = start(1), start(2)
-        store = running.enter_context(lineate.connect(f"{first.address},{second.address}"))
-        fixed, delayed = Order(store, "fixed"), Order(store, "delay")
-        for order in (fixed, delayed):
-            order.write("push", 100)
-            order.write("push", 70)
-        assert level() == 17
-        assert RESTATED in fixed.notices
-        with pytest.raises(lineate.LineateError, match="upgrade"):
-            fixed.write("push", 60, past="keep")
-        with pytest.raises(lineate.ConflictError, match="level 18"):
-            store.apply(replace(fixed.view, past="keep"), quiet=True)
-
-        start(3)
-        eventually(level, lambda found: found >= 18)
-        for order in (fixed, delayed):
-            order.write("push", 50)
-
-        assert DATED in fixed.notices
-        assert fixed.lookups == delayed.lookups == [100, 70, 50]
-        assert fixed.labels() == [70, 70, 70, 50]
-        assert delayed.labels() == [100, 100, 70, 50]
-        first.client.json("cluster", "compare")

@@ -1,8 +1,7 @@
 //! Commits rows that were copied from a view, such as those of a fill. They are loads without files.
 
-use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
-use lineate_replica::{ErasedKeys, Error, Replica, Result, read::TiedRows};
+use lineate_replica::{ErasedKeys, Error, Replica, Result};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::command::{Command, CopiedRows, FilledFrom, Load, Reply};
 use lineate_storage::blob::Lease;
@@ -74,26 +73,6 @@ pub async fn commit_as(
         Reply::Loaded { commit_time, record, .. } => Ok((commit_time, record)),
         other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
     }
-}
-
-/// Returns a notice if the copies of one commit may hide rows that their view got after an earlier time. Blocks.
-pub fn overwritten(
-    replica: &Replica,
-    view: &ViewDefinition,
-    after: TimestampUs,
-    committed: TimestampUs,
-) -> Option<Notice> {
-    let meanwhile = TiedRows { view, after, up_to: TimestampUs(committed.0 - 1), by_created_time: false };
-    let (what, rows) = match meanwhile.with_next_commit(replica) {
-        Ok(0) => return None,
-        Ok(rows) => ("rows were".to_owned(), rows),
-        // The load is committed, so this must not fail the request.
-        Err(error) => (format!("{error}; so it is not known whether rows were"), 0),
-    };
-    let message = format!(
-        "{what} written meanwhile with the same keys and times; the older rows may hide them, so write them again"
-    );
-    Some(Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows })
 }
 
 /// A load of copied rows.

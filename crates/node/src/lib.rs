@@ -23,7 +23,6 @@
 
 pub mod api;
 mod background;
-mod deprecated;
 pub mod impact;
 mod meta;
 mod node;
@@ -59,8 +58,6 @@ pub use background::{
     WantedKeys,
 };
 pub use background::{HashedRows, LocatedInView, QueryIndex, RowHashes, TemporaryCopy};
-#[allow(deprecated)]
-pub use deprecated::Caller;
 pub use meta::Unapplied;
 pub use meta::{
     AccessGrant, Annotations, Approved, Erased, ErasedText, Removable, RemovedNodes, RetiredServices,
@@ -93,7 +90,4 @@ pub mod expressions {
 /// The interface to the other nodes of a cluster. `lineate-server` implements it over the network.
 pub mod peers {
     pub use lineate_replica::peers::*;
-
-    #[allow(deprecated)]
-    pub use crate::deprecated::Answer;
 }

@@ -16,7 +16,6 @@ use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
 use lineate_segment::segment::TimeRange;
-use lineate_state::level::Level;
 use lineate_types::{HistoryId, Name, Principal, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
@@ -176,11 +175,6 @@ pub trait SqlEngine: Send + Sync {
     /// # Errors
     /// The leader of the cluster cannot be reached.
     fn schemas(&self, may_read: MayRead, with_columns: bool) -> BoxFuture<'_, Result<Vec<SchemaInfo>>>;
-
-    /// The level from which all nodes know the SQL of a statement. Blocks while it is parsed.
-    fn level_needed(&self, _statement: &str) -> Level {
-        Level::FIRST
-    }
 }
 
 /// How long queries may take.

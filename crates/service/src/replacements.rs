@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_node::api::LoadedFile;
-use lineate_state::{LoadId, level::Level, meta::Meta};
+use lineate_state::{LoadId, meta::Meta};
 use lineate_types::Hash;
 pub(crate) use lineate_watch::fits_in_place;
 
@@ -20,25 +20,17 @@ pub(crate) enum StatedLoad {
     Unknown,
 }
 
-/// Records that some loaded files replace a withdrawn load. Returns a warning if the cluster cannot record that yet.
-pub(crate) async fn record(app: &App, load: LoadId, files: Vec<LoadedFile>) -> Result<Option<String>> {
+/// Records that some loaded files replace a withdrawn load.
+pub(crate) async fn record(app: &App, load: LoadId, files: Vec<LoadedFile>) -> Result<()> {
     let reader = app.clone();
     let new = blocking(move || {
         let known = texts(&reader, load)?;
         let statement = statement(&reader.node().meta().read(), load, &files);
         Ok(statement.filter(|(_, text)| !known.contains(text)))
     });
-    let Some((about, text)) = new.await? else { return Ok(None) };
-    let outcome = app.node().records().record_replacement(app.principal(), about, text).await;
-    if outcome.is_err() && app.node().meta().read().level() < Level::SHARES {
-        return Ok(Some(format!(
-            "the files are loaded, but `recall --changed` does not count all of them as the replacement of load:l{}; run this again \
-             when all nodes are upgraded",
-            load.0
-        )));
-    }
-    outcome?;
-    Ok(None)
+    let Some((about, text)) = new.await? else { return Ok(()) };
+    app.node().records().record_replacement(app.principal(), about, text).await?;
+    Ok(())
 }
 
 /// What [`record`] has recorded about a load. Blocks.

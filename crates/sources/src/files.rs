@@ -392,7 +392,7 @@ async fn load(
         let path = &one.changed.file.path;
         let rejects_rewrite = counts_rows && rewrites::is_output_of_job(path);
         if is_new
-            && (rejects_rewrite || removals::are_reported(task, writer))
+            && (rejects_rewrite || removals::are_reported(writer))
             && let Some(listed) = remaining
             && let Some(replaced) =
                 rewrites::replaced_load(task, writer, listed, path, &one.file, one.content).await?

@@ -6,10 +6,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use lineate_node::sources::SourceFile;
-use lineate_state::{
-    command::{SourcePosition, SourceStep},
-    level::Level,
-};
+use lineate_state::command::{SourcePosition, SourceStep};
 use lineate_types::Hash;
 use serde::{Deserialize, Serialize};
 
@@ -64,9 +61,9 @@ pub(crate) struct RemovalWatch {
     next_comparison: Instant,
 }
 
-/// Whether removed rows are looked for. Before their level, a cluster could not follow the advice.
-pub(crate) fn are_reported(task: &Task, writer: &SourceWriter<'_>) -> bool {
-    writer.stored().source.changes.is_none() && task.node.meta().read().level() >= Level::FEEDS
+/// Whether removed rows are looked for.
+pub(crate) fn are_reported(writer: &SourceWriter<'_>) -> bool {
+    writer.stored().source.changes.is_none()
 }
 
 impl RemovalWatch {
@@ -95,7 +92,7 @@ impl RemovalWatch {
         task: &Task,
         writer: &mut SourceWriter<'_>,
     ) -> Result<(), Failure> {
-        if self.position.edited.is_some() || !are_reported(task, writer) {
+        if self.position.edited.is_some() || !are_reported(writer) {
             return Ok(());
         }
         self.position.edited = Some(true);
@@ -111,7 +108,7 @@ impl RemovalWatch {
         tagged: &[TaggedFile],
         lost: usize,
     ) -> Result<(), Failure> {
-        if !are_reported(task, writer) {
+        if !are_reported(writer) {
             return Ok(());
         }
         let before = std::mem::replace(&mut self.listed, listing.files);
@@ -153,10 +150,6 @@ impl RemovalWatch {
         writer: &mut SourceWriter<'_>,
         file: &SourceFile,
     ) -> Result<(), Failure> {
-        let level = task.node.meta().read().level();
-        if level < Level::FEEDS {
-            return Ok(());
-        }
         let unless_unfit = |found: lineate_node::Result<bool>| match found {
             // Loading it finds the same error.
             Err(error) if SourceWriter::is_about_content(&error) => Ok(false),
@@ -168,8 +161,7 @@ impl RemovalWatch {
         if !doubts.contains(ERASED_EVENT) && unless_unfit(writer.may_move_erased_event(file).await)? {
             doubts.insert(ERASED_EVENT.to_owned());
         }
-        if level >= Level::AGEING
-            && may_be_rewritten
+        if may_be_rewritten
             && !doubts.contains(REVIVED_VERSION)
             && unless_unfit(writer.may_revive_version(file).await)?
         {
@@ -185,7 +177,7 @@ impl RemovalWatch {
         writer: &mut SourceWriter<'_>,
         place: &Place,
     ) -> Result<(), Failure> {
-        if self.position.edited.is_none() || !are_reported(task, writer) {
+        if self.position.edited.is_none() || !are_reported(writer) {
             return Ok(());
         }
         let start = Instant::now();

@@ -13,7 +13,6 @@ use lineate_segment::segment::TimeRange;
 use lineate_state::{
     Refusal,
     command::{ColumnDraft, Command, CreateDataset, FileDraft, SourceDraft, ViewMatches},
-    level::Level,
 };
 use lineate_types::{
     Hash, HistoryId, MatchMode, Name, Requester, RunRef, TimestampUs, VersionedName, limits,
@@ -82,36 +81,8 @@ pub struct DatasetReport {
 /// first result.
 ///
 /// # Errors
-/// The spine does not fit the service, or a segment is damaged. Nothing is recorded then.
+/// The spine does not fit the service, an option, the rule of the split or a target is invalid, or a segment is damaged. Nothing is recorded then.
 pub async fn create(
-    node: &Node,
-    requester: impl Into<Requester>,
-    request: DatasetRequest,
-    progress: OnProgress,
-) -> Result<DatasetReport> {
-    create_split(node, requester, request, None, progress).await
-}
-
-/// Like [`create`], and splits the labels into parts for training, validation and test by a rule, if there is one
-/// (`docs/formats/training-set-files.md#splits`).
-///
-/// # Errors
-/// Those of [`create`], or the rule is invalid.
-pub async fn create_split(
-    node: &Node,
-    requester: impl Into<Requester>,
-    request: DatasetRequest,
-    split: Option<String>,
-    progress: OnProgress,
-) -> Result<DatasetReport> {
-    create_with(node, requester, request, LabelOptions { split, ..LabelOptions::default() }, progress).await
-}
-
-/// Like [`create`], with further files, options about them, a split, or targets.
-///
-/// # Errors
-/// Those of [`create`], or an option, the rule or a target is invalid.
-pub async fn create_with(
     node: &Node,
     requester: impl Into<Requester>,
     request: DatasetRequest,
@@ -121,7 +92,7 @@ pub async fn create_with(
     create_for(node, requester.into(), request, labels, None, progress).await
 }
 
-/// Like [`create_with`]. With `parts`, these are recorded, and the labels are their sample.
+/// Like [`create`]. With `parts`, these are recorded, and the labels are their sample.
 pub(crate) async fn create_for(
     node: &Node,
     requester: Requester,
@@ -165,21 +136,12 @@ async fn make(
     let plan = node.reads().unshared_plan(&shared)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;
-    let files = LabelFiles::take(node, &request, &labels).await?;
+    let files = LabelFiles::take(node, &request, &labels)?;
     let split = labels.split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
-    if split.as_ref().is_some_and(Split::has_gap) {
-        node.records().require_split_gaps().await?;
-    }
-    if split.is_some() {
-        node.records().require_splits().await?;
-    }
     let targets = match &parts {
         Some(parts) => parts.ticket.targets(node)?,
         None => labels.targets.resolve(node, node.meta().read().catalog(), &plan)?,
     };
-    if !targets.is_empty() {
-        node.records().require_targets().await?;
-    }
     let mut inputs = Inputs { plan, run, files, split, targets, parts, chosen_time: None };
     if request.time_column.is_empty() {
         let (plan, files) = (inputs.plan.clone(), inputs.files.clone());
@@ -390,8 +352,7 @@ impl Worker {
         let is_split_by_time = matches!(rules.split, Some(Split::Time { .. }));
         let stored = store_spine(self, labels, rules, &request.time_column, size, bytes, blobs)?;
         let (spine, earliest, left_out) = (stored.draft.clone(), stored.earliest, stored.left_out);
-        let has_times = self.node.meta().read().level() >= Level::AGEING;
-        let label_times = has_times.then_some(TimeRange { min: earliest, max: stored.latest });
+        let label_times = Some(TimeRange { min: earliest, max: stored.latest });
         let sources = self.sources(label_files, &opened, &stored)?;
         let Output { columns, hashes, files, matches, costs, with_values, unanswered, doubts } =
             self.store_output(&request.name, stored, is_split_by_time, blobs)?;
@@ -438,7 +399,6 @@ impl Worker {
         spine: &NewSpine,
     ) -> Result<Vec<(String, SourceDraft)>> {
         let read_as = SourceDraft::recorded_facts(spine.read_as.clone(), opened.len());
-        let read_as = read_as.filter(|_| self.node.meta().read().level() >= Level::FILES);
         // An only file counts the labels that are stored, without those of erased entities.
         let rows = if opened.len() == 1 { &[spine.draft.rows][..] } else { &spine.file_rows };
         let sources = files.uploads.iter().zip(opened).zip(rows).map(|(((path, upload), file), rows)| {
@@ -469,11 +429,7 @@ impl Worker {
         blobs: &NewBlobs,
     ) -> Result<Output> {
         let join = Join::open(self, &spine.draft)?;
-        let sizes = match self.node.meta().read().level() >= Level::PARTS {
-            true => FileSizes::Small,
-            false => FileSizes::BelowLevel13,
-        };
-        let mut files = OutputFiles::new(blobs, join.schema().clone(), sizes);
+        let mut files = OutputFiles::new(blobs, join.schema().clone(), FileSizes::Small);
         let joined = join.run("joining and storing", Hashed::Features, spine.sorted, Some(&mut files))?;
         let (files, with_values) = files.finish()?;
         let why = |(view, found): (usize, &Found)| match found {

@@ -34,8 +34,8 @@ impl LabelFiles {
     /// Takes all uploads of a request at once, so that none is left behind.
     ///
     /// # Errors
-    /// One is gone or named twice, there are too many, an option is invalid, or a node runs a release that knows only one file without options.
-    pub(crate) async fn take(node: &Node, request: &DatasetRequest, labels: &LabelOptions) -> Result<Self> {
+    /// One is gone or named twice, there are too many, or an option is invalid.
+    pub(crate) fn take(node: &Node, request: &DatasetRequest, labels: &LabelOptions) -> Result<Self> {
         let further = labels.further_files.iter().map(|(upload, path)| (*upload, path));
         let named = [(request.spine, &request.spine_path)].into_iter().chain(further);
         let taken: Vec<_> =
@@ -46,9 +46,7 @@ impl LabelFiles {
                 "the labels are in {files} files, but the limit is {limit}; join some"
             )));
         }
-        if taken.len() > 1 || !labels.files.is_empty() {
-            node.writes().check_file_options(&labels.files).await?;
-        }
+        lineate_intake::check_file_options(&labels.files).map_err(lineate_node::Error::from)?;
         let uploads = taken.into_iter().map(|(path, upload)| Ok((path.clone(), upload?)));
         let (uploads, mut seen): (Arc<[_]>, _) = (uploads.collect::<Result<_>>()?, BTreeSet::new());
         if let Some((path, _)) =

@@ -22,7 +22,7 @@ use lineate_node::{
     spawn_low_priority,
 };
 use lineate_segment::{matcher::Visibility, versions::RowOrder};
-use lineate_state::{command::CreateDataset, level::Level, meta::DatasetState};
+use lineate_state::{command::CreateDataset, meta::DatasetState};
 use lineate_types::{
     DurationUs, EntityKey, Feature, HistoryId, MatchMode, Pooling, TimestampUs, VersionedName, ViewDefinition,
 };
@@ -343,17 +343,7 @@ impl Criteria {
         if !marks.cleared.is_empty() {
             draft.files.iter().try_fold(0, |first, file| marks.skip_nulls(&open(&file.physical)?, first))?;
         }
-        let losses = marks.finish();
-        // Nodes of an earlier release refuse files that lose no row.
-        let keeps_all_rows = losses.as_ref().is_some_and(|losses| !losses.others.has_false());
-        if keeps_all_rows && node.meta().read().level() < Level::REVISIONS {
-            return Err(Error::Node(lineate_node::Error::State(lineate_state::Error::Conflict(format!(
-                "training set `{}` has values of these entities in the labels of others, which a store below level 7 cannot erase; \
-                 upgrade all nodes, and erase again",
-                draft.name
-            )))));
-        }
-        Ok(losses)
+        Ok(marks.finish())
     }
 
     fn mark_labels(&self, spine: &StoredSpine, draft: &CreateDataset, marks: &mut Marks) -> Result<()> {

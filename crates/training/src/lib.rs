@@ -52,7 +52,7 @@ mod worker;
 
 pub use batch::{AllEntities, BatchJoin, BatchLabels, BatchTime};
 pub use compare::{LabelChanges, compare_labels};
-pub use create::{DatasetReport, DatasetRequest, create, create_split, create_with};
+pub use create::{DatasetReport, DatasetRequest, create};
 pub use error::{Error, Result};
 pub use join::{LabelJoin, ViewCost, joined_schema, labels_at_once, match_labels};
 pub use label_files::LabelOptions;
@@ -71,10 +71,9 @@ pub use repeat::{
     RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows, visit_ranks_after,
 };
 pub use row_erasure::{
-    ErasureReport, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows, erase_rows_again,
-    finish_row_erasures, plan_erasure,
+    ErasureReport, LocatedRows, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows,
+    erase_rows_again, finish_row_erasures, locate_rows, plan_erasure,
 };
-pub use row_erasure::{LocatedRows, erase_entities_with_sql, locate_rows, plan_erasure_with_sql};
 pub use rows::DatasetRows;
 pub use scheduled_reads::{RefreshWaiter, due_refreshes};
 pub use stored_file::DatasetFile;

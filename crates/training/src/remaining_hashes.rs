@@ -4,7 +4,7 @@
 
 use lineate_node::Node;
 use lineate_segment::logical_hash::ColumnHasher;
-use lineate_state::{command::DatasetErasure, level::Level, meta::DatasetState};
+use lineate_state::{command::DatasetErasure, meta::DatasetState};
 use lineate_types::Hash;
 
 use crate::{Error, Result, spine::StoredSpine, verify::recorded_hashes};
@@ -12,7 +12,7 @@ use crate::{Error, Result, spine::StoredSpine, verify::recorded_hashes};
 /// Returns the hashes of the columns, the spine and the files that a step leaves. `None` if the store cannot vouch for them, which must not
 /// stop the erasure. Blocks.
 pub(crate) fn of(node: &Node, dataset: &DatasetState, step: &DatasetErasure) -> Option<Vec<Hash>> {
-    if !dataset.has_stored_rows() || node.meta().read().level() < Level::AGEING {
+    if !dataset.has_stored_rows() {
         return None;
     }
     match check_files(node, dataset).and_then(|()| hash_files(node, step)) {

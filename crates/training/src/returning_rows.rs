@@ -13,7 +13,6 @@ use lineate_node::{
     refresh::views_leaving_out_erased_keys,
     sql::SqlEngine,
 };
-use lineate_state::level::Level;
 use lineate_types::{DerivedInput, EventIdentity, HistoryId, Name, ViewDefinition, ViewId};
 
 /// The derived views whose refreshes can tell from their inputs when an erased key is back. Without a query engine, none is known to.
@@ -41,7 +40,6 @@ pub(crate) fn warnings(
     let catalog = node.catalog();
     let views = catalog.views().filter(|view| losing.contains(&view.history));
     let newest: BTreeMap<HistoryId, &ViewDefinition> = views.map(|view| (view.history, view)).collect();
-    let filters_computed_keys = node.meta().read().level() >= Level::AGEING;
     let mut found = Vec::new();
     for view in newest.into_values() {
         let project = &view.project;
@@ -57,10 +55,8 @@ pub(crate) fn warnings(
                 term == ErasureTerm::ForGood && keys.contains_key(&(project.clone(), view.entity.clone()));
             let effect = if is_kept_out || filtered.contains(&view.id) {
                 "leaves the erased keys out, but"
-            } else if filters_computed_keys {
-                "leaves the erased keys out until a view of their entity has a new row of them, but"
             } else {
-                "can bring the erased keys back, because"
+                "leaves the erased keys out until a view of their entity has a new row of them, but"
             };
             let message = format!(
                 "a refresh of view {project}/{view} {effect} its keys depend on {}, which the erasure does not search; if the keys are \

@@ -22,7 +22,6 @@ use lineate_node::{
 use lineate_state::{
     catalog::Catalog,
     command::{FileDraft, SpineDraft},
-    level::Level,
     meta::DatasetState,
 };
 use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName, ViewDefinition, ViewId};
@@ -104,19 +103,14 @@ enum Keeping {
 /// # Errors
 /// A segment or the labels of a training set are damaged.
 pub async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<RowsOfKeys> {
-    Ok(plan_erasure(node, keys, progress).await?.rows)
+    Ok(plan_erasure(node, None, keys, ErasureTerm::Ordinary, progress).await?.rows)
 }
 
-/// Returns what [`erase_entities`] would erase.
+/// Returns what [`erase_entities`] would erase. With a query engine, it leaves out what is behind a derived view that keeps the keys apart.
 ///
 /// # Errors
 /// A segment or the labels of a training set are damaged.
-pub async fn plan_erasure(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<ErasureReport> {
-    plan_erasure_with_sql(node, None, keys, ErasureTerm::Ordinary, progress).await
-}
-
-/// Like [`plan_erasure`]. With a query engine, it leaves out what is behind a derived view that keeps the keys apart.
-pub async fn plan_erasure_with_sql(
+pub async fn plan_erasure(
     node: &Node,
     engine: Option<Arc<dyn SqlEngine>>,
     keys: EntityKeys,
@@ -126,7 +120,7 @@ pub async fn plan_erasure_with_sql(
     Ok(search(node, engine, keys, term, progress, Keeping::Counts).await?.plan)
 }
 
-/// Like [`plan_erasure_with_sql`], and the rows can be read afterwards.
+/// Like [`plan_erasure`], and the rows can be read afterwards.
 ///
 /// # Errors
 /// Those of [`plan_erasure`].
@@ -196,26 +190,15 @@ pub async fn erase_rows(
     order: String,
     progress: OnProgress,
 ) -> Result<RowsOfKeys> {
-    Ok(erase_entities(node, requester, keys, order, progress).await?.rows)
+    Ok(erase_entities(node, None, requester, keys, ErasureTerm::Ordinary, order, progress).await?.rows)
 }
 
-/// Erases the rows of some entity keys and the queries that have them, and returns what was erased. If it is interrupted, a retry of the
-/// request continues it, and so does [`finish_row_erasures`].
+/// Erases the rows of some entity keys and the queries that have them, and returns what was erased, like [`plan_erasure`]. If it is
+/// interrupted, a retry of the request continues it, and so does [`finish_row_erasures`].
 ///
 /// # Errors
 /// A segment or a training set is damaged, the disk is full, the caller disconnected, or the node is no longer the leader.
 pub async fn erase_entities(
-    node: &Node,
-    requester: impl Into<Requester>,
-    keys: EntityKeys,
-    order: String,
-    progress: OnProgress,
-) -> Result<ErasureReport> {
-    erase_entities_with_sql(node, None, requester, keys, ErasureTerm::Ordinary, order, progress).await
-}
-
-/// Like [`erase_entities`], with the report of [`plan_erasure_with_sql`].
-pub async fn erase_entities_with_sql(
     node: &Node,
     engine: Option<Arc<dyn SqlEngine>>,
     requester: impl Into<Requester>,
@@ -228,7 +211,6 @@ pub async fn erase_entities_with_sql(
     let erasing = |cancellation: Cancellation| async move {
         progress(Progress { phase: "waiting for other erasures", done: 0, total: None, unit: "", rows: 0 });
         let _turn = eraser.erasures().row_eraser().turn().await;
-        check_level(&eraser, &keys).await?;
         let erasure = match term {
             ErasureTerm::Ordinary => eraser.erasures().row_eraser().begin(&requester, &keys, &order).await?,
             ErasureTerm::ForGood => eraser.erasures().begin_for_good(&requester, &keys, &order).await?,
@@ -307,23 +289,6 @@ pub(crate) async fn erased_keys_for(node: &Node, plan: &ServicePlan) -> Result<E
     }
 }
 
-/// Refuses an erasure before it begins, if it could not be completed while some nodes run an earlier release.
-async fn check_level(node: &Node, keys: &EntityKeys) -> Result<()> {
-    if node.meta().read().level() >= Level::REVISIONS {
-        return Ok(());
-    }
-    let mut search = LabelSearch::new(node, WantedKeys::all_of(keys));
-    for dataset in datasets(node, TimestampUs::MAX) {
-        // Damage is reported later, and does not keep the views from losing their rows.
-        if let Err(refusal @ Error::Node(lineate_node::Error::State(lineate_state::Error::Conflict(_)))) =
-            search.losses(&dataset).await
-        {
-            return Err(refusal);
-        }
-    }
-    Ok(())
-}
-
 /// Returns the records that could not be searched for queries.
 async fn complete(
     node: &Node,
@@ -400,7 +365,7 @@ async fn erase_from_dataset(
     });
     let (step, hashes) = hashing.await?;
     let eraser = node.erasures().row_eraser();
-    Ok(eraser.replace_files_and_hashes(step, &lease, hashes, cleared).await?)
+    Ok(eraser.replace_files(step, &lease, hashes, cleared).await?)
 }
 
 /// Finds the queries to erase. `losing` are the training sets that would lose rows.

@@ -7,10 +7,11 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use lineate_node::Node;
-use lineate_state::{command::FileDraft, level::Level, meta::DatasetState};
+use lineate_state::{command::FileDraft, meta::DatasetState};
 use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::{Hash, Hasher, PieceHasher, limits};
 use parquet::{
+    basic::ColumnOrder,
     errors::{ParquetError, Result as ParquetResult},
     file::metadata::{
         FileMetaData, ParquetMetaData, ParquetMetaDataReader, ParquetMetaDataWriter, RowGroupMetaData,
@@ -119,10 +120,10 @@ impl Iterator for DatasetFile {
     }
 }
 
-/// Returns the hash of the one file that a download makes of several, by which that can be traced. `None` if there is only one, if the
-/// store cannot record it yet, or if they cannot be downloaded. Blocks.
+/// Returns the hash of the one file that a download makes of several, by which that can be traced. `None` if there is only one, or if
+/// they cannot be downloaded. Blocks.
 pub(crate) fn download_hash(node: &Node, files: &[FileDraft]) -> Option<Hash> {
-    if files.len() < 2 || node.meta().read().level() < Level::PARTS {
+    if files.len() < 2 {
         return None;
     }
     let stored = files.iter().map(|file| Stored::open(node.files().blobs().as_ref(), file.physical));
@@ -209,7 +210,7 @@ fn moved(group: &RowGroupMetaData, number: i16, shift: i64) -> ParquetResult<Row
         .set_num_rows(group.num_rows())
         .set_total_byte_size(group.total_byte_size())
         .set_column_metadata(columns.collect::<ParquetResult<_>>()?)
-        .set_ordinal(number)
+        .set_ordinal(number.into())
         .build()
 }
 
@@ -224,17 +225,37 @@ fn footer(like: &FileMetaData, row_groups: Vec<RowGroupMetaData>) -> ParquetResu
     );
     let mut bytes = Vec::new();
     ParquetMetaDataWriter::new(&mut bytes, &ParquetMetaData::new(file, row_groups)).finish()?;
+    keep_column_orders(&mut bytes, like.column_orders().map_or(&[], Vec::as_slice));
     Ok(bytes.into())
+}
+
+/// Makes a footer declare the order of types for each column that has this order in the stored files.
+///
+/// The library ignores the orders that it is given, and declares the total order of IEEE 754 for all floats. The statistics of releases up to
+/// 0.19 do not follow that order. Their records also have the hash of the download, so no byte of it may change.
+fn keep_column_orders(footer: &mut [u8], stored: &[ColumnOrder]) {
+    // The orders are the last field. After them come the end of the metadata, its length, and the magic bytes.
+    const TRAILER_BYTES: usize = 1 + 4 + 4;
+    // In Thrift's compact protocol: field 1 of a union, which is an empty struct.
+    const ORDER_OF_TYPE: [u8; 3] = [0x1c, 0, 0];
+
+    let end = footer.len().saturating_sub(TRAILER_BYTES);
+    let (_, written) = footer.split_at_mut(end).0.as_rchunks_mut::<{ ORDER_OF_TYPE.len() }>();
+    for (written, stored) in written.iter_mut().rev().zip(stored.iter().rev()) {
+        if matches!(stored, ColumnOrder::TYPE_DEFINED_ORDER(_)) {
+            *written = ORDER_OF_TYPE;
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use arrow::{
-        array::{ArrayRef, Int64Array, RecordBatch, StringArray},
+        array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray},
         compute::concat_batches,
     };
     use lineate_storage::blob::MemBlobs;
-    use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+    use parquet::{arrow::arrow_reader::ParquetRecordBatchReaderBuilder, basic::SortOrder};
 
     use super::*;
     use crate::files::tests::store;
@@ -282,6 +303,24 @@ mod tests {
             reader.build().expect("reads").map(|batch| batch.expect("decodes")).collect();
         let read = concat_batches(&parts[0].schema(), &read).expect("alike");
         assert_eq!(read, concat_batches(&parts[0].schema(), &parts).expect("alike"));
+    }
+
+    #[test]
+    fn a_joined_file_declares_the_column_orders_of_the_stored_ones() {
+        let floats: ArrayRef = Arc::new(Float64Array::from(vec![0.5]));
+        let rows = RecordBatch::try_from_iter([("float", floats), ("number", rows(0..1).column(0).clone())]);
+        let blobs = MemBlobs::new();
+        let file = stored(&blobs, &rows.expect("a table"));
+        let new = ParquetMetaDataReader::new().parse_and_finish(&BlobChunks(file.file)).expect("reads");
+        let (like, row_groups) = (new.file_metadata(), new.row_groups());
+
+        let of_type = ColumnOrder::TYPE_DEFINED_ORDER(SortOrder::SIGNED);
+        for orders in [vec![of_type, of_type], vec![ColumnOrder::IEEE_754_TOTAL_ORDER, of_type]] {
+            let like = FileMetaData::new(2, 1, None, None, like.schema_descr_ptr(), Some(orders.clone()));
+            let written = footer(&like, row_groups.to_vec()).expect("a footer");
+            let read = ParquetMetaDataReader::new().parse_and_finish(&written).expect("reads");
+            assert_eq!(read.file_metadata().column_orders(), Some(&orders));
+        }
     }
 
     #[test]

@@ -1,20 +1,16 @@
-//! All that held rows need only because of earlier releases: for stores below level 7, rows that these have held, and views that are
-//! still read in revision 1.
+//! All that held rows need only because of earlier releases: for rows that these have held, and views that are still read in revision 1.
 
 use std::collections::{BTreeSet, HashMap};
 
-use lineate_intake::Notice;
-use lineate_replica::{Replica, Result};
 use lineate_segment::versions::RowOrder;
-use lineate_state::{level::Level, meta::Meta};
-use lineate_types::{BucketRange, HistoryId, TimestampUs, ViewDefinition};
+use lineate_state::meta::Meta;
+use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
 use super::{
-    Decision, Doubt, Fate, HeldRows,
+    Decision, Doubt, Fate,
     rivals::Rivals,
     row::{Created, Row},
 };
-use crate::copied::overwritten;
 
 /// What earlier releases have left in a store.
 pub(super) struct Legacy {
@@ -64,33 +60,7 @@ impl Legacy {
     }
 }
 
-/// Methods that earlier releases exported. The store does not call them.
-impl HeldRows {
-    /// The fate of each row of a range. Rows with the same keys and times come in the order in which they were written.
-    ///
-    /// # Errors
-    /// A segment is damaged.
-    pub fn fates(&self, range: BucketRange) -> Result<Vec<Fate>> {
-        let mut fates = Vec::new();
-        for buckets in self.steps(range.buckets())? {
-            fates.extend(self.decide(buckets)?.iter().map(|decision| decision.fate));
-        }
-        Ok(fates)
-    }
-
-    /// Says if released rows may hide some that were written between the snapshot and the commit. Only a store below level 7 commits such
-    /// a release. Blocks.
-    pub fn overwritten(
-        &self,
-        replica: &Replica,
-        up_to: TimestampUs,
-        committed: TimestampUs,
-    ) -> Option<Notice> {
-        overwritten(replica, &self.to, up_to, committed)
-    }
-}
-
-/// Whether a service, a derived view in use or a node of an earlier release ranks the rows of a history with a missing created time as the lowest.
+/// Whether a service or a derived view in use ranks the rows of a history with a missing created time as the lowest.
 fn is_read_in_stored_order(meta: &Meta, history: HistoryId) -> bool {
     let catalog = meta.catalog();
     let features = catalog.live_services().flat_map(|service| &service.features);
@@ -105,6 +75,5 @@ fn is_read_in_stored_order(meta: &Meta, history: HistoryId) -> bool {
     let in_use = catalog.views().filter(is_in_use).flat_map(|view| catalog.with_inputs(view));
     let queried = in_use.filter(|view| view.derived().is_some()).flat_map(|view| view.inputs());
     let mut read = served.iter().copied().chain(queried).filter_map(|id| catalog.view_by_id(id));
-    meta.level() < Level::REVISIONS
-        || read.any(|view| view.history == history && RowOrder::of(view) == RowOrder::Stored)
+    read.any(|view| view.history == history && RowOrder::of(view) == RowOrder::Stored)
 }

@@ -52,8 +52,8 @@ pub(super) async fn answer(
     let reading = Reading { is_strict: options.strict, ..Reading::default() };
     let pusher =
         push::open(&app, &view, &reading)?.with_options(&FileOptions::default(), options.allow_absent);
-    let pusher = push::with_past(&app, pusher, &options.past).await?;
-    let ack = push::write_lines_with(&app, &view, &pusher, lines, key).await?;
+    let pusher = push::with_past(&app, pusher, &options.past)?;
+    let ack = push::write_lines(&app, &view, &pusher, lines, key).await?;
     let document = json!({
         "rows": ack.rows,
         "duplicate": ack.duplicate,

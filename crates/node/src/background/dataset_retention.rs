@@ -11,7 +11,6 @@ use std::{
 use lineate_replica::{Replica, system};
 use lineate_state::{
     command::{Command, Remove},
-    level::Level,
     meta::DatasetState,
 };
 use lineate_types::{DurationUs, Hash, Name, TimestampUs};
@@ -65,7 +64,6 @@ impl DatasetRetention {
         if self.created_before(before.saturating_sub(DurationUs(kept_for.0 / DELAY)))?.is_none() {
             return Ok(());
         }
-        self.replica.require_level(Level::AGEING).await?;
         // An erasure reads and replaces the same files.
         let _turn = tokio::select! {
             turn = self.row_eraser.turn() => turn,

@@ -7,7 +7,6 @@ use lineate_replica::{Replica, system};
 use lineate_state::{
     access::{AccessChange, Grant, RoleGrant},
     command::{Command, Reply},
-    level::Level,
 };
 use lineate_types::{
     AccessRole, GrantedRole, Hash, Name, Principal, Requester, TimestampUs, is_signed_in_name, limits,
@@ -56,7 +55,7 @@ pub(crate) async fn grant(replica: &Replica, requester: &Requester, grant: Acces
 /// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider.
 ///
 /// # Errors
-/// Those of [`grant`], or a node runs a release that does not know such a role or caller.
+/// Those of [`grant`].
 pub(crate) async fn grant_role(
     replica: &Replica,
     requester: &Requester,
@@ -66,17 +65,11 @@ pub(crate) async fn grant_role(
     let signed_in = is_signed_in_name(&caller.0);
     check_name(&caller.0)?;
     grant.check(signed_in)?;
-    let known_to_all_levels = grant.role.ordered().filter(|_| !signed_in);
-    if grant.role.is_for_store() {
-        replica.require_level(Level::SHARES).await?;
-    } else if known_to_all_levels.is_none() {
-        replica.require_level(Level::GOVERNANCE).await?;
-    }
     if is_repeated(replica, requester).await? {
         return Ok(());
     }
     let caller = replica.commands.agent(caller).await?;
-    let granted = match known_to_all_levels {
+    let granted = match grant.role.ordered().filter(|_| !signed_in) {
         Some(role) => {
             let RoleGrant { projects, token, replaces_token, expires, .. } = grant;
             AccessChange::Grant(Grant { caller, role, projects, token, replaces_token, expires })
@@ -89,14 +82,13 @@ pub(crate) async fn grant_role(
 /// Governs a project and keeps its reads for some time. `None` ends that.
 ///
 /// # Errors
-/// The time is out of range, there is nothing to end, or a node runs a release that cannot do this.
+/// The time is out of range, or there is nothing to end.
 pub(crate) async fn govern(
     replica: &Replica,
     requester: &Requester,
     project: Name,
     keep_us: Option<i64>,
 ) -> Result<()> {
-    replica.require_level(Level::GOVERNANCE).await?;
     if is_repeated(replica, requester).await? {
         return Ok(());
     }
@@ -106,13 +98,12 @@ pub(crate) async fn govern(
 /// Shares features, or revokes them.
 ///
 /// # Errors
-/// There are no such features, or a node runs a release that cannot do this.
+/// There are no such features.
 pub(crate) async fn change_share(
     replica: &Replica,
     requester: &Requester,
     wanted: AccessChange,
 ) -> Result<()> {
-    replica.require_level(Level::SHARES).await?;
     if is_repeated(replica, requester).await? {
         return Ok(());
     }
@@ -135,14 +126,13 @@ pub(crate) async fn revoke(replica: &Replica, requester: &Requester, caller: &Pr
 /// Revokes the roles of a caller for one project.
 ///
 /// # Errors
-/// It has none, or a node runs a release that cannot do this.
+/// It has none.
 pub(crate) async fn revoke_role(
     replica: &Replica,
     requester: &Requester,
     caller: Principal,
     project: Name,
 ) -> Result<()> {
-    replica.require_level(Level::REMAINING_ROWS).await?;
     if is_repeated(replica, requester).await? {
         return Ok(());
     }

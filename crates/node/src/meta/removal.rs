@@ -15,7 +15,6 @@ use lineate_replica::Replica;
 use lineate_state::{
     Error as StateError, Refusal,
     command::{Command, Remove, RemoveEntity, Reply},
-    level::Level,
     meta::{DatasetState, Meta, ModelState},
     rows::History,
 };
@@ -194,9 +193,6 @@ async fn propose(
             check_confirmed(&plan.all_titles(), confirmed, "removed")?;
         }
         let Plan { project, entity, records, titles, histories, blobs, emptied, rows_only } = plan;
-        if rows_only {
-            replica.require_level(Level::AGEING).await?;
-        }
         // The position is that of the last command. A retry before it finds nothing more to empty.
         let position = requester.position.filter(|_| emptied.is_none());
         let reason = match entity {

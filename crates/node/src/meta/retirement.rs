@@ -6,7 +6,6 @@ use lineate_replica::Replica;
 use lineate_state::{
     Error as StateError,
     command::{Command, Reply},
-    level::Level,
 };
 use lineate_types::{Hash, NodeKind, NodeRef, Requester, ServiceDefinition, VersionedName};
 
@@ -78,7 +77,6 @@ pub(crate) async fn retire(
     let (answered, effects) = match replica.answer_if_repeated(requester, is_retirement).await? {
         Some(earlier) => (earlier, Vec::new()),
         None => {
-            replica.require_level(Level::WITHDRAWALS).await?;
             let (planned, services) = retirable(replica, wanted)?;
             super::removal::check_confirmed(&planned.titles, confirmed, "retired")?;
             let texts = replica.commands.store_texts(&requester.principal, &[reason.as_bytes()]).await?;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a refresh has a tombstone for each key that it lacks and that a label would otherwise get from an earlier refresh. Such a
 //! tombstone has the times of that refresh, and is withdrawn with it. So it changes no answer by itself, and the tombstones that a change
-//! needs are committed before the change. Below level 7 they are in the load of the change (`foreign_tombstones`).
+//! needs are committed before the change. Refreshes from before level 7 have them in their own load (`foreign_tombstones`).
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -24,7 +24,6 @@ use lineate_state::{
     command::{
         Advance, Command, Load, RefreshChange, RefreshPosition, Reply, ViewPosition, Withdraw, WithdrawnRows,
     },
-    level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{BucketRange, Hash, HistoryId, Principal, TimestampUs, ViewDefinition, Withdrawals};
@@ -55,8 +54,6 @@ pub(super) struct HistoryChange {
     pub(super) progress: OnProgress,
     pub(super) runtime: Handle,
     principal: Principal,
-    /// The level of the store at the start. It decides where the tombstones for later refreshes go.
-    level: Level,
     /// The number of erasures that `rows` knows.
     erasures: u64,
     /// The refresh to withdraw, and the reason.
@@ -105,7 +102,7 @@ impl HistoryChange {
         progress: OnProgress,
     ) -> Result<Self> {
         let replica = node.replica().clone();
-        let (position, histories, withdrawn, level) = {
+        let (position, histories, withdrawn) = {
             let meta = replica.meta();
             let position = meta.refreshes(view.history).map(|refreshes| refreshes.position);
             let inputs = view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input));
@@ -115,7 +112,7 @@ impl HistoryChange {
                 let planned = meta.plan_withdrawal(&WithdrawnRows::Load(*load), TimestampUs::MAX)?;
                 withdrawn = withdrawn.with(planned.spans.into_values().flatten());
             }
-            (position, histories, withdrawn, meta.level())
+            (position, histories, withdrawn)
         };
         let erased = replica.erased_keys().await?;
         let erased: &ErasedKeys = &erased;
@@ -127,7 +124,6 @@ impl HistoryChange {
             principal: principal.clone(),
             runtime: Handle::current(),
             replica,
-            level,
             position,
             progress,
             withdrawal,
@@ -159,35 +155,18 @@ impl HistoryChange {
     /// `produce` fails, its rows do not fit the view, or a segment cannot be read or written.
     pub(super) fn write_result(
         &self,
-        timeline: &Timeline,
         times: RefreshTimes,
         created: Option<TimestampUs>,
         cancellation: &Cancellation,
         produce: impl FnOnce(&mut Take<'_>) -> Result<()>,
     ) -> Result<(WrittenRows, KeyCounts)> {
         let columns = [Some(times.at), created];
-        // An earlier release cannot apply a load that has only the tombstones of a later refresh, so this load gets them.
-        let mut following = Vec::new();
-        if self.level < Level::REVISIONS {
-            for later in timeline.successors(times) {
-                let mut keys = HashSet::new();
-                self.read_result(later, cancellation, &mut |rows| {
-                    keys.extend(self.rows.fingerprints(rows)?);
-                    Ok(())
-                })?;
-                following.push(([Some(later.times.at), Some(later.times.known)], keys));
-            }
-        }
         self.write(cancellation, |take| {
             let (mut returned, mut counts) = (HashSet::new(), KeyCounts::default());
             produce(&mut |result| {
                 let rows = self.rows.of_result(result, columns, &mut returned)?;
                 counts.rows += rows.num_rows() as u64;
-                take(&rows)?;
-                for (later, keys) in &following {
-                    take(&self.rows.tombstones(&self.rows.except(&rows, keys)?, *later)?)?;
-                }
-                Ok(())
+                take(&rows)
             })?;
             self.earlier_keys(times, times.at, &[], cancellation, &mut |keys| {
                 let tombstones = self.rows.except(&self.rows.tombstones(keys, columns)?, &returned)?;
@@ -260,9 +239,6 @@ impl HistoryChange {
         added: &[SegmentInfo],
         cancellation: &Cancellation,
     ) -> Result<()> {
-        if self.level < Level::REVISIONS {
-            return Ok(());
-        }
         let withdrawn = self.withdrawal.as_ref().map(|(load, _)| *load);
         for later in timeline.affected_by(times, withdrawn) {
             let RefreshTimes { at, known } = later.times;
@@ -489,12 +465,10 @@ impl HistoryChange {
         }
         let command =
             command.ok_or_else(|| Error::Internal("a refresh has neither rows nor a withdrawal".into()))?;
-        let next = if self.level >= Level::AGEING && !self.scanned_times.is_empty() {
-            ViewPosition::Scanned(next, change, self.scanned_times.clone())
-        } else if self.level >= Level::REVISIONS {
+        let next = if self.scanned_times.is_empty() {
             ViewPosition::Changed(next, change)
         } else {
-            ViewPosition::Refresh(next)
+            ViewPosition::Scanned(next, change, self.scanned_times.clone())
         };
         let advance = Advance { view, expected: self.position.map(ViewPosition::Refresh), next, command };
         Ok(commands.propose_with_texts(texts, None, Command::Advance(advance)).await?.reply)

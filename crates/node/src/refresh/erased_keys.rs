@@ -19,7 +19,6 @@ use lineate_segment::{
     schema::{EntityKeys as KeyEncoder, ViewSchema, arrow_type},
     segment::TimeRange,
 };
-use lineate_state::level::Level;
 use lineate_types::{DataType, KeyColumn, TimestampUs, ViewDefinition, ViewId, limits};
 
 use super::{rows::column, steps::inputs};
@@ -73,9 +72,6 @@ impl ErasedKeyFilter {
         let Some(first_erasure) = first_erasure.filter(|time| *time < at) else { return Ok(None) };
         let copied = key_origins(node, engine, view).await?;
         let is_copied = copied.is_some();
-        if !is_copied && node.meta().read().level() < Level::AGEING {
-            return Ok(None);
-        }
         let mut origins = copied.unwrap_or_default();
         let own_key: Vec<usize> = (0..view.keys.len()).collect();
         let has_entity = |input: &ViewDefinition| input.entity == view.entity && input.keys == view.keys;
@@ -221,18 +217,13 @@ pub async fn views_leaving_out_erased_keys(
     found
 }
 
-/// The columns that the key of a derived view is copied from. `None` if it is computed or combined from several views, or if the next
-/// leader may run a release that restores erased keys.
+/// The columns that the key of a derived view is copied from. `None` if it is computed or combined from several views.
 async fn key_origins(
     node: &Node,
     engine: &Arc<dyn SqlEngine>,
     view: &ViewDefinition,
 ) -> Result<Option<Vec<KeyOrigin>>> {
     let Some((first, others)) = view.keys.split_first() else { return Ok(None) };
-    let needed = if others.is_empty() { Level::SKEW } else { Level::AGEING };
-    if node.meta().read().level() < needed {
-        return Ok(None);
-    }
     let Some(mut origins) = column_origins(node, engine, view, first).await? else { return Ok(None) };
     for key in others {
         let Some(next) = column_origins(node, engine, view, key).await? else { return Ok(None) };

@@ -15,7 +15,6 @@ use lineate_replica::Cancellation;
 use lineate_state::{
     LoadId,
     command::{RefreshChange, RefreshPosition},
-    level::Level,
     meta::Meta,
 };
 use lineate_types::{BucketRange, HistoryId, Principal, TimestampUs, ViewDefinition};
@@ -114,10 +113,10 @@ async fn copy_chosen(
     Ok(count)
 }
 
-/// The refreshes from before level 7 that are not withdrawn. Empty if none can be copied yet.
+/// The refreshes from before level 7 that are not withdrawn.
 fn copyable(meta: &Meta, history: HistoryId) -> BTreeSet<LoadId> {
     meta.undescribed_refreshes(history)
-        .filter(|(_, load)| meta.level() >= Level::REVISIONS && meta.withdrawn_at(load).is_none())
+        .filter(|(_, load)| meta.withdrawn_at(load).is_none())
         .map(|(id, _)| id)
         .collect()
 }
@@ -202,7 +201,7 @@ fn incomplete(
 fn copy(mut change: HistoryChange, original: StoredRefresh, cancellation: &Cancellation) -> Result<()> {
     let StoredRefresh { load, times, up_to, .. } = original;
     let timeline = change.timeline(cancellation)?;
-    let (written, _) = change.write_result(&timeline, times, Some(times.known), cancellation, |take| {
+    let (written, _) = change.write_result(times, Some(times.known), cancellation, |take| {
         change.read_result(original, cancellation, take)
     })?;
     change.complete_successors(&timeline, times, &written.segments, cancellation)?;

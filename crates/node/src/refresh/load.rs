@@ -145,7 +145,7 @@ impl RunningRefresh {
         // The commit time is not known yet. An earlier time in its place can only add tombstones that are not needed.
         let times = RefreshTimes { at, known: created.unwrap_or(now) };
         let (written, KeyCounts { rows, vanished }) =
-            change.write_result(&timeline, times, created, cancellation, |take| {
+            change.write_result(times, created, cancellation, |take| {
                 loop {
                     cancellation.check()?;
                     (change.progress)(scanned.progress());

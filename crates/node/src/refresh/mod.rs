@@ -27,7 +27,7 @@ use std::{
     time::Instant,
 };
 
-use lineate_state::{LoadId, Refusal, command::WithdrawnRows, level::Level, meta::Meta};
+use lineate_state::{LoadId, Refusal, command::WithdrawnRows, meta::Meta};
 use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -178,8 +178,7 @@ impl Refresher {
     /// derived views that are this view or read it, and of their inputs. Returns what was committed, in order.
     ///
     /// # Errors
-    /// A node runs an earlier release, or a refresh fails. Those before it stay. If its query is at fault, the views that do not read its
-    /// view are brought up to date first.
+    /// A refresh fails. Those before it stay. If its query is at fault, the views that do not read its view are brought up to date first.
     pub async fn refresh_outdated(
         &self,
         context: &RefreshContext,
@@ -187,7 +186,6 @@ impl Refresher {
         view: Option<&Name>,
     ) -> Result<(Vec<Refreshed>, Vec<Notice>)> {
         let node = &context.node;
-        node.replica().require_level(Level::REVISIONS).await?;
         let views = outdated::derived_views(node.meta().read().catalog(), project, view);
         let quiet = RefreshContext { progress: Arc::new(|_| {}), ..context.clone() };
         let mut refreshing = Refreshing {
@@ -227,7 +225,7 @@ impl Refresher {
     /// without it.
     ///
     /// # Errors
-    /// They do not exist or are withdrawn already, or a node runs an earlier release.
+    /// They do not exist or are withdrawn already.
     pub async fn withdraw(
         &self,
         node: &Node,
@@ -238,7 +236,7 @@ impl Refresher {
             let WithdrawnRows::Load(load) = request.rows else { return None };
             let history = meta.load(load)?.history;
             let view = meta.catalog().views().filter(|view| view.history == history).last()?;
-            (view.derived().is_some() && meta.level() >= Level::REVISIONS).then(|| (load, view.clone()))
+            view.derived().is_some().then(|| (load, view.clone()))
         };
         let refresh = refresh(&node.meta().read());
         let Some((load, view)) = refresh else { return node.writes().withdraw(principal, request).await };

@@ -9,7 +9,7 @@ use lineate_replica::{
     read::{Snapshot, WantedRows},
 };
 use lineate_segment::{matcher::Visibility, segment::TimeRange};
-use lineate_state::{LoadId, catalog::Catalog, level::Level};
+use lineate_state::{LoadId, catalog::Catalog};
 use lineate_types::{HistoryId, Name, ViewDefinition};
 use tokio::task::spawn_blocking;
 
@@ -138,8 +138,7 @@ fn readers_of_withdrawn(replica: &Replica, input: HistoryId, refreshes: &[Stored
 /// Whether a refresh is an input of new training sets, although it may be for a time whose rows were removed.
 fn is_retained(replica: &Replica, refresh: LoadId) -> bool {
     let meta = replica.meta();
-    meta.level() >= Level::AGEING
-        && meta.load(refresh).is_some_and(|load| meta.expired_at(load.history, &load.record).is_none())
+    meta.load(refresh).is_some_and(|load| meta.expired_at(load.history, &load.record).is_none())
 }
 
 /// Names the refreshes that stay made from withdrawn rows, because the refreshes that they have read are expired and are not replaced.

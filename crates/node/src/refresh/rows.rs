@@ -128,7 +128,7 @@ impl RefreshRows {
     }
 
     /// Stands for the keys of canonical rows.
-    pub(super) fn fingerprints(&self, rows: &RecordBatch) -> Result<Vec<Fingerprint>> {
+    fn fingerprints(&self, rows: &RecordBatch) -> Result<Vec<Fingerprint>> {
         let of =
             |key: &[u8]| *Hash::of(key).as_bytes().first_chunk().expect("invariant: a hash has 32 bytes");
         Ok(EncodedKeys::of(rows, &self.schema)?.iter().map(|key| of(key.bytes)).collect())

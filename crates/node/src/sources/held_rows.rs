@@ -2,7 +2,7 @@
 //! have not been compared with a mirrored table.
 
 use arrow::array::RecordBatch;
-use lineate_state::{catalog::sources::Origin, level::Level, meta::Meta};
+use lineate_state::{catalog::sources::Origin, meta::Meta};
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 
 use super::{rejected, stored_in};
@@ -39,7 +39,7 @@ fn held_view_of_counted(meta: &Meta, project: &Name, view: &Name) -> Option<View
     let (newest, stored) = stored_in(meta, project, view).ok()?;
     let source = &stored.source;
     let has_cursor = matches!(source.origin, Origin::Table { cursor: Some(_), .. });
-    if !has_cursor || source.compare.is_some() || source.changes.is_some() || meta.level() < Level::FEEDS {
+    if !has_cursor || source.compare.is_some() || source.changes.is_some() {
         return None;
     }
     let versions = meta.catalog().held_versions(meta.catalog().view_by_id(newest)?);

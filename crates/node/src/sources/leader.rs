@@ -20,7 +20,7 @@ impl SourcesHandle<'_> {
         project: Option<&Name>,
         view: Option<&Name>,
     ) -> Result<Vec<SourceStatus>> {
-        // A leader of an earlier release has no sources, and cannot be asked.
+        // Without sources, there is nothing to ask the leader.
         if self
             .node
             .meta()

@@ -6,14 +6,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 use lineate_bulk::copied::{self, CopiedLoad};
-use lineate_intake::Notice;
 use lineate_replica::{ErasedKeys, Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     Refusal,
     catalog::watches::holds_rows_of,
     command::{Advance, Command, ViewPosition},
-    level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
@@ -40,8 +38,6 @@ pub struct CopyGuard {
     by_created_time: bool,
     /// Up to which commit time no row ties with a copy.
     checked_up_to: TimestampUs,
-    /// Whether the state refuses the command after further writes. Below level 7, it cannot.
-    is_enforced: bool,
     attempt: usize,
     attempt_began: Instant,
 }
@@ -71,7 +67,6 @@ impl CopyGuard {
             // A discard needs no created time, and one that a copy is given is not that of its corrections.
             by_created_time: !is_release && from.created_time.is_some() && to.known_after().is_none(),
             checked_up_to: TimestampUs::MIN,
-            is_enforced: false,
             attempt: 1,
             attempt_began: Instant::now(),
         }
@@ -101,13 +96,13 @@ impl CopyGuard {
         Ok(None)
     }
 
-    /// Commits a load without files. Returns its commit time, its record, and the notice of [`Self::finish`].
+    /// Commits a load without files. Returns its commit time and its record.
     pub(super) async fn commit(
         &mut self,
         lease: &Lease,
         erased: &ErasedKeys,
         mut load: CopiedLoad,
-    ) -> Result<(TimestampUs, Hash, Option<Notice>)> {
+    ) -> Result<(TimestampUs, Hash)> {
         let of_side = load.side.iter().flat_map(|side| &side.segments);
         let copies: Vec<SegmentInfo> = load.segments.iter().chain(of_side).cloned().collect();
         let by_other_keys = load.copies.iter().flat_map(|copy| &copy.segments);
@@ -117,9 +112,10 @@ impl CopyGuard {
         let pending = PendingLoad { lease, segments: &load.segments, copies: &mut load.copies };
         let _turns = self.catch_up(pending, copies, load.from.up_to).await?;
         let guarded = |command| self.guarded(command);
-        let (commit_time, record) =
+        let committed =
             copied::commit_as(&self.replica, &self.principal, lease, erased, load, guarded).await?;
-        Ok((commit_time, record, self.finish(commit_time).await?))
+        self.finish();
+        Ok(committed)
     }
 
     /// Pauses the pushes, and checks what was written since the snapshot of some copies. Until the result is dropped, no correction is
@@ -141,7 +137,6 @@ impl CopyGuard {
         self.pause_pushes();
         // This changes nothing, but follows the pushes that are in the log already.
         self.replica.commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
-        self.is_enforced = self.replica.meta().level() >= Level::REVISIONS;
         self.check(copies).await?;
         let committing = self.replica.event_turns.commit_lock(&self.to).read_owned().await;
         turns.check(&self.replica)?;
@@ -150,9 +145,6 @@ impl CopyGuard {
 
     /// Returns a command that only has an effect if nothing was written since [`Self::catch_up`].
     pub(super) fn guarded(&self, command: Command) -> Command {
-        if !self.is_enforced {
-            return command;
-        }
         let next = ViewPosition::Unchanged {
             histories: self.watched.keys().copied().collect(),
             since: self.checked_up_to,
@@ -160,14 +152,9 @@ impl CopyGuard {
         Command::Advance(Advance { view: self.to.id, expected: None, next, command: Box::new(command) })
     }
 
-    /// Ends the pause after the commit. Below level 7, returns a notice if a write has come between the check and the commit.
-    pub(super) async fn finish(&mut self, committed: TimestampUs) -> Result<Option<Notice>> {
+    /// Ends the pause after the commit.
+    pub(super) fn finish(&mut self) {
         self.pause = None;
-        if self.is_enforced {
-            return Ok(None);
-        }
-        let (replica, to, after) = (self.replica.clone(), self.to.clone(), self.checked_up_to);
-        Ok(spawn_blocking(move || copied::overwritten(&replica, &to, after, committed)).await?)
     }
 
     fn pause_pushes(&mut self) {

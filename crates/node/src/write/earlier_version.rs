@@ -5,7 +5,7 @@ pub(super) use lineate_bulk::calendar_of;
 use lineate_intake::Reading;
 use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
-use lineate_state::{catalog::Catalog, level::Level};
+use lineate_state::catalog::Catalog;
 use lineate_types::{ErrorKind, EventIdentity, HasKind, Name, VersionedName, ViewDefinition};
 
 use crate::{Error, Result};
@@ -13,6 +13,7 @@ use crate::{Error, Result};
 /// A view version that gets the rows written to its view.
 #[derive(Debug, Clone)]
 pub struct Receiver {
+    /// The version that gets the rows.
     pub view: ViewDefinition,
     /// `None` for the version that the caller named.
     pub earlier: Option<EarlierVersion>,
@@ -37,11 +38,7 @@ pub struct EarlierVersion {
 pub fn receivers(replica: &Replica, project: Option<&Name>, view: &VersionedName) -> Result<Vec<Receiver>> {
     let mut receivers: Vec<Receiver> = {
         let meta = replica.meta();
-        let mut receivers = meta.catalog().receivers(&meta.catalog().project(project)?, view)?;
-        if meta.level() < Level::REVISIONS {
-            receivers
-                .retain(|one| one.read_by.is_none() || meta.catalog().is_served_directly(one.view.history));
-        }
+        let receivers = meta.catalog().receivers(&meta.catalog().project(project)?, view)?;
         let receiver = |receiver: lineate_state::catalog::Receiver<'_>| Receiver {
             earlier: receiver.read_by.map(|service| EarlierVersion {
                 view: receiver.view.to_string(),

@@ -136,7 +136,7 @@ pub(crate) async fn fill(
     let reader = Reader::new(versions, replica, &erased, held, kept);
     let ((segments, written), side) =
         write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
-    let Rows { logical, rows, left_out, mut notices, copies } = written;
+    let Rows { logical, rows, left_out, notices, copies } = written;
     let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
     if rows == 0 && side.is_none() {
         return Ok((source, notices));
@@ -144,8 +144,7 @@ pub(crate) async fn fill(
     cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
     let load = CopiedLoad { view: to, from: FilledFrom { view, up_to }, segments, copies, logical, side };
-    let (commit_time, record, overwritten) = guard.commit(&lease, &erased, load).await?;
-    notices.extend(overwritten);
+    let (commit_time, record) = guard.commit(&lease, &erased, load).await?;
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 

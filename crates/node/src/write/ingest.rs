@@ -32,7 +32,6 @@ use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
     command::{Command, CopiedRows, Load, SourceDraft},
-    level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
@@ -184,7 +183,7 @@ pub(crate) async fn ingest(
         }
         cancellation.check()?;
         if sources.is_named {
-            leave_name_free_if_empty(&mut written)?;
+            leave_name_free_if_empty(&mut written);
         }
         if !written.is_empty() {
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
@@ -231,22 +230,14 @@ pub(crate) async fn ingest(
 }
 
 /// A job can run before its data is ready. So a named load without rows is recorded without its name, and the repeated job loads its rows.
-///
-/// # Errors
-/// The load has no rows, and the store is below level 11, where the name is all that identifies the files.
-fn leave_name_free_if_empty(written: &mut [Written<'_>]) -> Result<()> {
+fn leave_name_free_if_empty(written: &mut [Written<'_>]) {
     if written.iter().flat_map(|written| &written.segments).any(|segment| segment.rows > 0) {
-        return Ok(());
+        return;
     }
     for written in written {
-        if written.read.iter().any(|file| file.load_name == Some(file.identity)) {
-            let why = "the data has no rows, and would use up the name of `once`; load it when it has rows";
-            return Err(Error::Invalid(why.into()));
-        }
         // Such a load stores no name, and is not refused if an earlier one had the same empty file.
         written.again = true;
     }
-    Ok(())
 }
 
 fn asked_for(receivers: &[Receiver]) -> Result<&Receiver> {
@@ -492,14 +483,13 @@ impl Loading<'_> {
         let of_files: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
         let hashes = commitments.next();
         let hashes = hashes.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
-        let records_reading = self.replica.meta().level() >= Level::FILES;
         // Held rows and filled values are written again whatever their name.
         let first = read.first().filter(|_| !again);
-        let mut name = first.and_then(|file| file.load_name.filter(|name| *name != file.identity));
+        let mut name = first.and_then(|file| file.load_name);
         let sources =
             read.iter().zip(paths).zip(of_files).zip(rows.source_rows.into_iter().zip(rows.read_as));
         let sources = sources.map(|(((source, path), hashes), (rows, read_as))| SourceDraft {
-            read_as: read_as.filter(|_| records_reading),
+            read_as,
             load_name: name.take(),
             ..source.draft(path, hashes, rows)
         });
@@ -509,7 +499,7 @@ impl Loading<'_> {
         );
         let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
         let is_restating = self.route == LoadRoute::Request(Some(Past::Restate));
-        let restates = (is_restating && self.replica.meta().level() >= Level::KEPT_PAST).then_some(true);
+        let restates = is_restating.then_some(true);
         let load = Load { view, sources, again, hashes, segments, run, filled_from: None, copies, restates };
         Ok((load, rows.notices))
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use lineate_intake::Notice;
 use lineate_replica::{
     Replica,
-    read::dating::{Edits, Sender, readers_date_changes},
+    read::dating::{Edits, Sender},
 };
-use lineate_state::{command::Command, level::Level, meta::Meta};
+use lineate_state::{command::Command, meta::Meta};
 use lineate_types::{HistoryId, Past, Principal, TimestampUs, ViewDefinition};
 
 use super::backfills::{notice_of_outranked, replaced};
@@ -17,7 +17,7 @@ use crate::{Error, Result};
 pub(super) fn sender_of_push(meta: &Meta, view: &ViewDefinition, requested: Option<Past>) -> Sender {
     match requested.or_else(|| meta.catalog().past_of(view)) {
         Some(Past::Restate) if view.known_after().is_none() => Sender::Repair,
-        _ => keeping(meta, view, Sender::Writer),
+        _ => Sender::Writer,
     }
 }
 
@@ -32,11 +32,6 @@ pub(super) fn sender_of_load(
         Some(Past::Keep) if !replaces => Sender::Writer,
         _ => Sender::Repair,
     }
-}
-
-/// Returns a sender that keeps the past, unless another node may still restate it. The result must not depend on who leads.
-pub(super) fn keeping(meta: &Meta, view: &ViewDefinition, sender: Sender) -> Sender {
-    if meta.level() >= Level::KEPT_PAST || readers_date_changes(meta, view) { sender } else { Sender::Repair }
 }
 
 /// # Errors
@@ -72,7 +67,7 @@ pub(super) async fn note_overtaking(
     history: HistoryId,
     overtaking: &BTreeSet<TimestampUs>,
 ) -> Result<()> {
-    if overtaking.is_empty() || replica.meta().level() < Level::KEPT_PAST {
+    if overtaking.is_empty() {
         return Ok(());
     }
     let commits = replica.rows().unnoted_overtaking(history, overtaking);

@@ -19,10 +19,7 @@ use lineate_replica::{
     rules::{self, Breaches, Rules},
 };
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
-use lineate_state::{
-    command::{CopiedRows, FilledFrom},
-    level::Level,
-};
+use lineate_state::command::{CopiedRows, FilledFrom};
 use lineate_storage::blob::BlobStore;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
@@ -59,7 +56,6 @@ pub(crate) async fn release(
     cancellation: &Cancellation,
 ) -> Result<(FilledSource, Vec<Notice>)> {
     let replica = &guard.replica;
-    replica.require_level(Level::WATCHES).await?;
     replica.commands.check_space()?;
     let (erased, lease) = (replica.erased_keys().await?, replica.blobs.lease());
     if erased.erasures().unfinished().next().is_some() {
@@ -86,8 +82,7 @@ pub(crate) async fn release(
     }
     cancellation.check()?;
     progress(Progress { phase: "committing", ..Progress::default() });
-    let (commit_time, record, overwritten) = guard.commit(&lease, &erased, load).await?;
-    notices.extend(overwritten);
+    let (commit_time, record) = guard.commit(&lease, &erased, load).await?;
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 

@@ -6,7 +6,6 @@ use lineate_replica::Replica;
 use lineate_state::{
     LoadId,
     command::{Command, Reply, Withdraw, WithdrawnRows},
-    level::Level,
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
@@ -137,13 +136,12 @@ impl Replaced {
 /// Withdraws rows, and returns the record of that.
 ///
 /// # Errors
-/// They do not exist or are withdrawn already, or a node runs an earlier release.
+/// They do not exist or are withdrawn already.
 pub(crate) async fn withdraw(
     replica: &Replica,
     principal: &Principal,
     request: &WithdrawRequest,
 ) -> Result<Hash> {
-    replica.require_level(Level::WITHDRAWALS).await?;
     let texts = replica.commands.store_texts(principal, &[&request.note(replica)]).await?;
     let command = request.command(texts.commitments().first().copied(), None)?;
     match replica.commands.propose_with_texts(texts, None, command).await?.reply {

@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Int64Type, Schema, SchemaRef, TimestampMicrosecondType},
 };
 use lineate_segment::schema::{COMMIT_TIME_COLUMN, ORDINAL_COLUMN, ViewSchema, timestamp_type};
-use lineate_state::LoadId;
+use lineate_state::{LoadId, meta::LedgerState};
 use lineate_types::{TimestampUs, ViewDefinition, Withdrawals};
 
 use super::ViewRows;
@@ -17,8 +17,6 @@ use crate::{Error, Result};
 const LOAD_COLUMN: &str = "__load";
 /// The commit time at which a row was withdrawn; null if it was not.
 const WITHDRAWN_COLUMN: &str = "__withdrawn";
-/// The ordinal of the first row of a load in format 2.
-const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 
 /// The columns of [`ViewRows::read_recorded`]: those of stored rows, `__load` and `__withdrawn`.
 pub fn recorded_schema(view: &ViewDefinition) -> SchemaRef {
@@ -30,25 +28,12 @@ pub fn recorded_schema(view: &ViewDefinition) -> SchemaRef {
 
 impl ViewRows {
     /// As [`Self::read`], in the columns of [`recorded_schema`]. `loads` are those of the history by the commit time of their rows. No
-    /// other rows of it have one of these times.
+    /// other rows of it have one of these times, except in a store that had format 2 until `upgraded_until`. Its shards had clocks of their
+    /// own, so streamed rows can have the commit time of a load. Their ordinals tell them apart.
     ///
     /// # Errors
     /// As [`Self::read`].
     pub fn read_recorded(
-        &self,
-        buckets: Range<u16>,
-        loads: &BTreeMap<TimestampUs, LoadId>,
-        take: &mut dyn FnMut(RecordBatch) -> Result<()>,
-    ) -> Result<()> {
-        self.read_recorded_of_upgraded(buckets, loads, None, take)
-    }
-
-    /// As [`Self::read_recorded`], for a store that had format 2 until a commit time. Its shards had clocks of their own, so streamed rows
-    /// can have the commit time of a load. Their ordinals tell them apart.
-    ///
-    /// # Errors
-    /// As [`Self::read`].
-    pub fn read_recorded_of_upgraded(
         &self,
         buckets: Range<u16>,
         loads: &BTreeMap<TimestampUs, LoadId>,
@@ -67,8 +52,8 @@ impl ViewRows {
             let committed = column(COMMIT_TIME_COLUMN)?.as_primitive::<TimestampMicrosecondType>().values();
             let ordinals = column(ORDINAL_COLUMN)?.as_primitive::<Int64Type>().values();
             let load_of = |(time, ordinal): (&i64, &i64)| {
-                let is_streamed =
-                    Some(TimestampUs(*time)) <= upgraded_until && *ordinal < FIRST_LOADED_ORDINAL;
+                let is_streamed = Some(TimestampUs(*time)) <= upgraded_until
+                    && *ordinal < LedgerState::FIRST_LOADED_ORDINAL;
                 loads.get(&TimestampUs(*time)).filter(|_| !is_streamed).map(|load| load.0)
             };
             let load: UInt64Array = committed.iter().zip(ordinals.iter()).map(load_of).collect();

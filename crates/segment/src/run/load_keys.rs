@@ -152,24 +152,6 @@ impl KeyEncoder {
         of_range.expect("invariant: every bucket is in one of the ranges")
     }
 
-    /// See [`BatchKeys::buckets`].
-    #[deprecated(note = "use `BatchKeys::buckets`")]
-    pub fn buckets(&self, keys: &BatchKeys) -> impl Iterator<Item = Bucket> {
-        keys.buckets()
-    }
-
-    /// See [`BatchKeys::key`].
-    #[deprecated(note = "use `BatchKeys::key`")]
-    pub fn key<'k>(&'k self, keys: &'k BatchKeys, row: usize) -> RowKey<'k> {
-        keys.key(row)
-    }
-
-    /// See [`BatchKeys::key_of_range`].
-    #[deprecated(note = "use `BatchKeys::key_of_range`")]
-    pub fn key_of_range<'k>(&'k self, keys: &'k BatchKeys, row: usize) -> RowKey<'k> {
-        keys.key_of_range(row)
-    }
-
     /// Returns the number and the bucket in an entry.
     fn known(&self, offset: u32) -> (u32, Bucket) {
         let (number, key) = entry(&self.entries, offset);

@@ -15,8 +15,8 @@ use lineate_proto::v1::{
     HealthRequest, HoldUploadsRequest, InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link,
     LinkDeltaTableRequest, LinkRequest, LinkedDeltaTable, ListCallersRequest, ListCatalogRequest,
     ListChecksRequest, ListDatasetsRequest, ListErasedRequest, ListModelsRequest, ListRunsRequest,
-    ListSharesRequest, Model, ModelListing, NodeDetail, OpenSessionRequest, OpenWriterRequest, Piece, Plan,
-    PlanEvent, PreviewEvent, PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent,
+    ListSharesRequest, Model, ModelListing, NodeDetail, OpenSessionRequest, Piece, Plan, PlanEvent,
+    PreviewEvent, PromoteModelRequest, Promotion, ProveRequest, PushAck, PushRequest, RecallEvent,
     RecallReply, RecallRequest, RefreshEvent, RefreshOutdatedEvent, RefreshOutdatedRequest, RefreshRequest,
     RegisterModelRequest, Removal, RemoveEvent, RemoveNodeReply, RemoveNodeRequest, RemoveRequest,
     ReplaceKeyReply, ReplaceKeyRequest, ReplaceNodeReply, ReplaceNodeRequest, RetireRequest, Retirement,
@@ -25,12 +25,11 @@ use lineate_proto::v1::{
     SetDefaultProjectRequest, ShareListing, ShareRequest, SharedView, ShowDatasetRequest, ShowModelRequest,
     ShowNodeRequest, SignRequest, SignedHead, StartRunRequest, StatusReply, StatusRequest, TraceReply,
     TraceRequest, UnshareReply, UnshareRequest, UploadHold, UploadReply, UploadRequest, VerifyDatasetEvent,
-    VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, Writer,
-    access_server::Access, admin_server::Admin, backups_server::Backups, catalog_server::Catalog,
-    checks_server::Checks, datasets_server::Datasets, derived_views_server::DerivedViews,
-    governance_server::Governance, ledger_server::Ledger, lineage_server::Lineage, models_server::Models,
-    online_server::Online, roles_server::Roles, runs_server::Runs, shares_server::Shares,
-    store_server::Store,
+    VerifyDatasetRequest, VerifyEvent, VerifyRequest, WithdrawEvent, WithdrawRequest, access_server::Access,
+    admin_server::Admin, backups_server::Backups, catalog_server::Catalog, checks_server::Checks,
+    datasets_server::Datasets, derived_views_server::DerivedViews, governance_server::Governance,
+    ledger_server::Ledger, lineage_server::Lineage, models_server::Models, online_server::Online,
+    roles_server::Roles, runs_server::Runs, shares_server::Shares, store_server::Store,
 };
 use lineate_service::{
     App, Result,
@@ -43,7 +42,7 @@ use lineate_service::{
     views::{delta_tables, row_counts},
     writes::{loads, refreshes, sessions, uploads, withdrawals},
 };
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Streaming};
 
 use super::{
     Service, grpc_service,
@@ -88,7 +87,7 @@ grpc_service! {
         };
         fn hold_uploads(HoldUploadsRequest) -> Events<UploadHold> = uploads::hold(app);
         fn check_file_options(FileOptions) -> CheckFileOptionsReply =
-            loads::check_file_options(app, request.into_inner()).await?;
+            loads::check_file_options(app, request.into_inner())?;
         fn ingest(IngestRequest) -> Events<IngestEvent> = loads::ingest(app, request.into_inner())?;
         fn ingest_differences(lineate_proto::v1::IngestDifferencesRequest) -> Events<IngestEvent> =
             lineate_service::writes::differences::ingest(app, request.into_inner())?;
@@ -101,9 +100,7 @@ grpc_service! {
             withdrawals::withdraw(app, request.into_inner())?;
         fn open_session(OpenSessionRequest) -> Session =
             sessions::open_session(app, request.into_inner()).await?;
-        fn open_writer(OpenWriterRequest) -> Writer = sessions::open_writer(app, request.into_inner()).await?;
-        fn push(Streaming<PushRequest>) -> Events<PushAck> =
-            Err(Status::internal("a push has a route of its own"))?;
+        fn push(Streaming<PushRequest>) -> Events<PushAck> = super::push::acks(app.clone(), request);
         fn count_rows(CountRowsRequest) -> RowCounts = {
             let CountRowsRequest { view, ranges } = request.into_inner();
             row_counts::count(app, &view, &ranges).await?
@@ -153,7 +150,7 @@ grpc_service! {
         fn download(DownloadDatasetRequest) -> Events<DownloadDatasetEvent> =
             datasets::download(app, request.into_inner().dataset).await?;
         fn verify(VerifyDatasetRequest) -> Events<VerifyDatasetEvent> =
-            datasets::verify_with(app, request.get_ref())?;
+            datasets::verify(app, request.get_ref())?;
         fn preview(Streaming<Piece>) -> Events<PreviewEvent> = preview::run(app, request.into_inner()).await?;
     }
 }

@@ -68,7 +68,7 @@ pub async fn revoke(app: &App, request: RevokeAccessRequest) -> Result<RevokeAcc
 /// Takes the roles for one project from a caller.
 ///
 /// # Errors
-/// It has none, or a node runs a release that cannot do this.
+/// It has none.
 pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<RevokeRoleReply> {
     let requester = parse::requester(app.principal(), request.position)?;
     let (caller, project) = (Principal(request.caller.clone()), project(&request.project)?);
@@ -80,7 +80,7 @@ pub async fn revoke_role(app: &App, request: RevokeRoleRequest) -> Result<Revoke
 /// Governs a project, or ends that.
 ///
 /// # Errors
-/// The request is invalid, there is nothing to end, or a node runs a release that cannot do this.
+/// The request is invalid, or there is nothing to end.
 pub async fn govern(app: &App, request: GovernRequest) -> Result<GovernReply> {
     let GovernRequest { project: name, keep_us, stop, position } = request;
     let (requester, project) = (parse::requester(app.principal(), position)?, project(&name)?);
@@ -136,8 +136,7 @@ fn message(app: &App, agent: Hash, access: &CallerAccess) -> Caller {
         services: scoped.services.iter().map(Name::to_string).collect(),
     });
     let roles: Vec<CallerRole> = roles.collect();
-    // Older clients read one role for each place. Without `audit` and `serve` there, they would show a caller without roles, and
-    // `access grant NAME --new-token` would grant it `read` for all projects.
+    // `role` and `projects` have the first role of each place, also if that is `audit` or `serve`.
     let mut projects = BTreeMap::new();
     for CallerRole { role, project, .. } in &roles {
         projects.entry(project.clone()).or_insert_with(|| role.clone());
@@ -147,7 +146,7 @@ fn message(app: &App, agent: Hash, access: &CallerAccess) -> Caller {
         name: app.node().texts().text(Commitment(agent)).unwrap_or_default(),
         role,
         projects,
-        // Older clients say that a caller without a token is known by a certificate.
+        // A caller without a token counts as one with a certificate, which a signed-in caller is not.
         has_token: access.token.is_some() || access.is_signed_in(),
         expires_us: access.expires.map(|time| time.0),
         granted_by: app.node().texts().shown_text(Commitment(access.granted_by)),

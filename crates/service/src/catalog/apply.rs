@@ -104,15 +104,6 @@ impl Prepared {
             true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
         };
-        // A program without SQL has refused all but the names of columns.
-        if !plan_only && app.has_sql() {
-            let statements = app.node().definitions().sql_to_check(&definitions, revising).await?;
-            if !statements.is_empty() {
-                let engine = app.sql_engine().await?.clone();
-                let level_needed = move |statement: &str| engine.level_needed(statement);
-                app.node().definitions().require_sql(statements, level_needed).await?;
-            }
-        }
         Ok(Self { app: app.clone(), requester, definitions, intent, revising, query_warnings })
     }
 

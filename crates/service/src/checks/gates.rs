@@ -60,7 +60,7 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
             options.approving_groups = blocking(move || approving_groups(&caller, &project, &name)).await?;
             Ok(evaluation(
                 &worker,
-                &gate::evaluate_with(worker.node(), worker.principal(), request, options, progress).await?,
+                &gate::evaluate(worker.node(), worker.principal(), request, options, progress).await?,
             ))
         },
         |progress| EvaluateModelEvent { event: Some(Event::Progress(progress)) },
@@ -122,7 +122,7 @@ async fn try_one(
 ) -> Result<Trial> {
     let node = app.node().clone();
     let on_withdrawn = if app.protects_records() { OnWithdrawnRows::Refuse } else { OnWithdrawnRows::Warn };
-    blocking(move || Ok(gate::try_gate_with(&node, &model, &alias, &gate, on_withdrawn, promoter)?)).await
+    blocking(move || Ok(gate::try_gate(&node, &model, &alias, &gate, on_withdrawn, promoter)?)).await
 }
 
 /// Whether an alias has a gate that also covers its other spellings, and the deletion of its version, in the protocols of other tools.

@@ -58,12 +58,7 @@ pub fn show(app: &App, named: &str) -> Result<Dataset> {
 }
 
 /// Verifies a training set. Streams progress, then the report.
-pub fn verify(app: &App, named: &str) -> Result<Events<VerifyDatasetEvent>> {
-    verify_with(app, &VerifyDatasetRequest { dataset: named.to_owned(), ..VerifyDatasetRequest::default() })
-}
-
-/// Like [`verify`], with the options of a request.
-pub fn verify_with(app: &App, request: &VerifyDatasetRequest) -> Result<Events<VerifyDatasetEvent>> {
+pub fn verify(app: &App, request: &VerifyDatasetRequest) -> Result<Events<VerifyDatasetEvent>> {
     let (named, without_corrections) = (request.dataset.as_str(), request.without_corrections);
     let revision = if request.with_additions { Revision::CHECKER } else { Revision::FIRST };
     trace::about("dataset", named);
@@ -122,8 +117,7 @@ pub fn create(app: &App, mut request: CreateDatasetRequest) -> Result<Events<Cre
         move |progress, slots| async move {
             labels.waiter = waiting::waiter(&worker, request.project.clone(), slots).filter(|_| !no_wait);
             record_join(&worker, &request).await?;
-            let made =
-                lineate_training::create_with(worker.node(), requester, request, labels, progress).await?;
+            let made = lineate_training::create(worker.node(), requester, request, labels, progress).await?;
             created(&worker, made)
         },
         |progress| CreateDatasetEvent { event: Some(create_dataset_event::Event::Progress(progress)) },
@@ -158,9 +152,8 @@ pub async fn create_from_upload(app: &App, request: DatasetRequest) -> Result<Da
     let (slots, mut labels) = (HeldSlots::new(permit), LabelOptions::default());
     let progress = slots.held_by(Arc::new(|_| ()));
     labels.waiter = waiting::waiter(app, request.project.clone(), slots);
-    let created = lineate_training::create_with(app.node(), app.principal(), request, labels, progress)
-        .await?
-        .versioned;
+    let created =
+        lineate_training::create(app.node(), app.principal(), request, labels, progress).await?.versioned;
     let version = VersionedName { name: created.name, version: Some(created.version) };
     Ok(app.node().records().dataset(&created.project, &version)?)
 }

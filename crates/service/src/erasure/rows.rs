@@ -16,7 +16,7 @@ use lineate_proto::v1::{
     erase_rows_request::EntityKey as Sent, row_erasure::Count,
 };
 use lineate_segment::schema::EntityKeys;
-use lineate_training::{ErasureReport, RowsOfKeys, erase_entities_with_sql, plan_erasure_with_sql};
+use lineate_training::{ErasureReport, RowsOfKeys, erase_entities, plan_erasure};
 use lineate_types::{AccessRole, EntityKey, KeyType, Name};
 use tokio::time::sleep;
 
@@ -61,11 +61,10 @@ pub(super) fn erase_with_term(
         |progress| async move {
             let (node, engine) = (eraser.node(), engine(&eraser).await);
             if plan {
-                let planned = plan_erasure_with_sql(node, engine, keys, term, progress).await?;
+                let planned = plan_erasure(node, engine, keys, term, progress).await?;
                 return Ok(message(&eraser, planned, Vec::new()));
             }
-            let erased =
-                erase_entities_with_sql(node, engine, requester, keys, term, order, progress.clone()).await?;
+            let erased = erase_entities(node, engine, requester, keys, term, order, progress.clone()).await?;
             let left = wait_until_forgotten(&eraser, &progress).await?;
             Ok(message(&eraser, erased, left))
         },

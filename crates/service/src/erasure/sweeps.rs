@@ -9,8 +9,7 @@ use lineate_proto::v1::{
     erase_rows_event::Event,
 };
 use lineate_training::{
-    ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss,
-    plan_erasure_with_sql,
+    ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss, plan_erasure,
 };
 use lineate_types::DurationUs;
 
@@ -108,8 +107,7 @@ pub fn sweep(app: &App, request: &SweepRequest) -> Result<Events<EraseRowsEvent>
 
             // The sweep had only the tags. A search for the keys also finds what it has missed.
             let sql = engine(&sweeper).await;
-            let mut report =
-                plan_erasure_with_sql(sweeper.node(), sql, keys, ErasureTerm::Ordinary, progress).await?;
+            let mut report = plan_erasure(sweeper.node(), sql, keys, ErasureTerm::Ordinary, progress).await?;
             let views = report.rows.views.drain(..).map(|found| found.view);
             let datasets = report.rows.datasets.drain(..).map(|found| found.dataset);
             for place in views.chain(datasets).chain(report.queries.drain(..)) {

@@ -32,7 +32,7 @@ const WITHDRAWALS: usize = 1_000;
 /// Records the hash of an explanation, and streams the files of its archive.
 ///
 /// # Errors
-/// Those of [`super::of_request`], the caller is no auditor of the project, the model does not exist, a node runs an earlier release, or
+/// Those of [`super::of_request`], the caller is no auditor of the project, the model does not exist, or
 /// there are too many heavy requests.
 pub async fn archive(app: &App, request: &ExplainRequest) -> Result<Events<EvidencePart>> {
     archive_of_row(app, request, None).await

@@ -6,7 +6,6 @@ use lineate_ledger::{
 };
 use lineate_node::{Approved, api};
 use lineate_proto::v1::{Approval, ApproveForRequest, ApproveRequest, Link, LinkRequest};
-use lineate_state::level::Level;
 use lineate_types::{AccessRole, Fingerprint, Hash, Name, NodeRef, Requester, SessionPosition};
 
 use super::{approvals, message, note};
@@ -103,8 +102,7 @@ pub fn new_approval_key() -> String {
 pub async fn approve_once(app: &App, node: &str, alias: &str, note: &str, key: &str) -> Result<Approval> {
     let wanted = approvable(app, node)?;
     let mut requester = Requester::from(app.principal());
-    let has_keyed_sessions = app.node().meta().read().level() >= Level::KEYED_SESSIONS;
-    if has_keyed_sessions && !key.is_empty() {
+    if !key.is_empty() {
         // The key is not stored, so the fingerprint says nothing about the note.
         let secret = Hash::of(format!("approval {node} {alias}\n{key}").as_bytes());
         let fingerprint = Fingerprint::of(secret.as_bytes(), note.as_bytes());

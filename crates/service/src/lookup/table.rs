@@ -14,7 +14,6 @@ use lineate_segment::{
     ipc::{IpcLimits, decode_ipc_stream, encode_ipc},
     run::column_bytes,
 };
-use lineate_state::level::Level;
 use lineate_types::limits;
 
 use super::{LIMITS, request, target::Planned};
@@ -89,7 +88,6 @@ impl TableLookup {
         let features = batches.pop().unwrap_or_else(|| RecordBatch::new_empty(schema));
         let mut table = FeatureTable { reply, features, model, receipt: None };
         if with_receipt {
-            let has_ordered_ids = app.node().meta().read().level() >= Level::AGEING;
             let receipt = Receipt {
                 model: table.model.clone().unwrap_or_default(),
                 alias: alias.map(|alias| alias.to_string()).unwrap_or_default(),
@@ -98,7 +96,7 @@ impl TableLookup {
                 at_us: at.map(|at| at.0),
                 entities: encode_ipc(&entities)?,
                 features: table.reply.features.clone(),
-                has_ordered_ids,
+                has_ordered_ids: true,
                 ..Receipt::unique()
             };
             let (is_small, memory) = (receipt.bytes() <= INLINE_BYTES, RequestMemory::current());

@@ -29,12 +29,13 @@ use crate::{
     trace,
 };
 
-/// Checks options about files, and that all nodes know them.
+/// Checks options about files.
 ///
 /// # Errors
-/// One is invalid, or a node runs an earlier release.
-pub async fn check_file_options(app: &App, options: v1::FileOptions) -> Result<v1::CheckFileOptionsReply> {
-    app.node().writes().check_file_options(&lineate_proto::file_options(Some(options))?).await?;
+/// One is invalid.
+pub fn check_file_options(app: &App, options: v1::FileOptions) -> Result<v1::CheckFileOptionsReply> {
+    lineate_intake::check_file_options(&lineate_proto::file_options(Some(options))?)
+        .map_err(lineate_node::Error::from)?;
     let level = app.node().meta().read().level().0;
     Ok(v1::CheckFileOptionsReply { level, ..v1::CheckFileOptionsReply::CURRENT })
 }
@@ -120,10 +121,10 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             };
             let already_withdrawn = !is_replacing && !report.repeated;
             let withdrawal = withdrawal.map(|done| v1::WithdrawalReport { already_withdrawn, ..done });
-            let Readers { models, mut warnings, .. } =
+            let Readers { models, warnings, .. } =
                 live_models::of_view(&worker, project, view, Written::of(report.rows, &report.notices)).await;
             if let Some(WithdrawnRows::Load(load)) = replaced.map(|load| load.rows) {
-                warnings.extend(replacements::record(&worker, load, report.files.clone()).await?);
+                replacements::record(&worker, load, report.files.clone()).await?;
             }
             Ok(v1::LoadReport { live_models: models, warnings, withdrawal, ..message(&worker, report) })
         },

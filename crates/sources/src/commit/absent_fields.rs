@@ -12,7 +12,6 @@ use lineate_segment::schema::ViewSchema;
 use lineate_state::{
     catalog::sources::{Changes, Origin},
     command::{SeenFields, SourceStep},
-    level::Level,
 };
 use lineate_types::Principal;
 
@@ -86,7 +85,7 @@ impl SourceWriter<'_> {
     /// Ends the present doubts about fields for good, and records that. Returns what was accepted.
     ///
     /// # Errors
-    /// The cluster is below level 15, or this node does not lead.
+    /// This node does not lead.
     pub(super) async fn accept_absent_fields(self, principal: &Principal) -> Result<Option<String>> {
         let mut stored = self.stored.fields.clone().unwrap_or_default();
         let seen = self.counted_fields().unwrap_or_else(|| stored.clone());
@@ -105,7 +104,6 @@ impl SourceWriter<'_> {
             }
             format!("rows may lack a field for {}", accepted.join(", "))
         };
-        self.node.replica().require_level(Level::FEEDS).await?;
         let step = SourceStep { fields: Some(stored), ..SourceStep::default() };
         let source = (&self.stored.project, &self.stored.source.view);
         self.node.sources().step(principal, source, step, Some(gap.as_str())).await?;
@@ -128,7 +126,7 @@ impl SourceWriter<'_> {
         counted.trusts_unkeyed_deletions =
             stored.fields.as_ref().and_then(|fields| fields.trusts_unkeyed_deletions);
         counted.erased_deletions = stored.fields.as_ref().and_then(|fields| fields.erased_deletions.clone());
-        (meta.level() >= Level::FEEDS && stored.fields.as_ref() != Some(&counted)).then_some(counted)
+        (stored.fields.as_ref() != Some(&counted)).then_some(counted)
     }
 
     /// What a step stores if reconciling has found such deletions (see [`Converted`]).

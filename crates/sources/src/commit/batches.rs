@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use lineate_node::{Result, api::Messages, sources::findings::LastingDoubt};
 use lineate_segment::run::batch_bytes;
-use lineate_state::{command::SourceStep, level::Level};
+use lineate_state::command::SourceStep;
 use tokio::time::{Instant, sleep};
 
 use super::{SourceWriter, key_schemas::mark_plain_key};
@@ -83,9 +83,8 @@ impl SourceWriter<'_> {
         batch: &mut Converted,
         is_retry: bool,
     ) -> Result<BTreeSet<LastingDoubt>> {
-        let stores_doubts = self.level() >= Level::AGEING;
         let mut doubts = BTreeSet::new();
-        if stores_doubts && !is_retry && self.has_second_row(batch).await? {
+        if !is_retry && self.has_second_row(batch).await? {
             doubts.insert(LastingDoubt::SecondRow);
         }
         let ended = self.screen_messages(batch).await?;
@@ -93,11 +92,9 @@ impl SourceWriter<'_> {
         let of_changes = self.reconcile(batch, is_retry).await?;
         self.date_delayed_changes(batch).await?;
         self.skip_needless_deletions(batch, ended).await?;
-        if stores_doubts {
-            doubts.extend(of_changes);
-            if self.has_backdated_row(batch).await? {
-                doubts.insert(LastingDoubt::BackdatedRow);
-            }
+        doubts.extend(of_changes);
+        if self.has_backdated_row(batch).await? {
+            doubts.insert(LastingDoubt::BackdatedRow);
         }
         Ok(doubts)
     }

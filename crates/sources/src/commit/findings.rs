@@ -52,7 +52,7 @@ impl SourceWriter<'_> {
     /// Ends the wait for a fill, the first lasting doubt, or else those about fields, and records that. Returns what was accepted.
     ///
     /// # Errors
-    /// It is outdated, the cluster is below level 15, or this node does not lead.
+    /// It is outdated, or this node does not lead.
     pub(crate) async fn accept_doubt(self, principal: &Principal) -> Result<Option<String>> {
         let mut findings = PositionFindings::at(self.stored.position.as_ref());
         let is_unfilled = self.check_filled().is_err();

@@ -4,7 +4,7 @@ use lineate_node::{
     Result,
     sources::findings::{LastingDoubt, LogMark, PositionFindings},
 };
-use lineate_state::{catalog::sources::Changes, command::SourceStep, level::Level};
+use lineate_state::{catalog::sources::Changes, command::SourceStep};
 
 use super::SourceWriter;
 use crate::messages::{ChangeKind, Converted};
@@ -19,7 +19,7 @@ impl SourceWriter<'_> {
         batch: &mut Converted,
         mut step: SourceStep,
     ) -> Result<SourceStep> {
-        if self.stored.source.changes != Some(Changes::Debezium) || self.level() < Level::KEPT_PAST {
+        if self.stored.source.changes != Some(Changes::Debezium) {
             return Ok(step);
         }
         let Some(position) = &mut step.position else { return Ok(step) };

@@ -16,7 +16,7 @@ use lineate_node::{
     api::{Content, Envelope, Messages, RowHistory},
     sources::{
         SourceFile,
-        findings::{LastingDoubt, PositionFindings},
+        findings::LastingDoubt,
         last_comparison, rejected,
         write::SourceRows,
     },
@@ -26,7 +26,6 @@ use lineate_segment::schema::{DELETED_COLUMN, ViewSchema};
 use lineate_state::{
     catalog::sources::{Changes, Origin, TIMESTAMP, name_in_data},
     command::SourceStep,
-    level::Level,
 };
 use lineate_types::{BucketRange, EventIdentity, Name, TimestampUs, ViewDefinition};
 
@@ -153,9 +152,7 @@ impl<'a> SourceWriter<'a> {
             load.first_created = load.first_created.into_iter().chain(first).min();
         }
         self.spool_rows(load, &rows).await?;
-        load.rejected
-            .add(&rejected_rows(&self.targets.rejected, &self.additions(rejected), self.level())?)
-            .await
+        load.rejected.add(&rejected_rows(&self.targets.rejected, &self.additions(rejected))?).await
     }
 
     /// Adds the same canonical rows for each version.
@@ -230,7 +227,9 @@ impl<'a> SourceWriter<'a> {
         let rejected_name = format!("rejected rows of {origin}");
         let mut rejected = load.rejected.finish(rejected_name.clone()).await?;
         let Some(how) = comparison else {
-            self.store_findings(&findings, &mut step);
+            if let Some(position) = &mut step.position {
+                findings.store_in(position);
+            }
             let rows = SourceRows::Converted(files);
             self.check_drift(&rows, None, &mut step).await?;
             return self.load(rows, rejected, step).await;
@@ -251,20 +250,14 @@ impl<'a> SourceWriter<'a> {
         if is_whole {
             findings.restored_until = restored_until;
         }
-        self.store_findings(&findings, &mut step);
+        if let Some(position) = &mut step.position {
+            findings.store_in(position);
+        }
         tracing::debug!(view = %self.targets.newest, written, vanished, "compared a table with its view");
         if is_whole || self.stored.source.compare.is_some() {
             rejected = self.compare_rejected(rejected, is_whole, rejected_name).await?;
         }
         self.load(rows, rejected, step).await
-    }
-
-    fn store_findings(&self, findings: &PositionFindings, step: &mut SourceStep) {
-        if let Some(position) = &mut step.position
-            && self.level() >= Level::FEEDS
-        {
-            findings.store_in(position);
-        }
     }
 
     /// `None` if the rows of a load are written as they are.
@@ -368,7 +361,6 @@ impl<'a> SourceWriter<'a> {
 
     async fn delete_rejected(&self, spool: &mut Spool<'a>, up_to: TimestampUs) -> Result<()> {
         let view = self.targets.rejected.clone();
-        let level = self.level();
         let add = move |all: &mut Vec<RecordBatch>, rows: RecordBatch| {
             let (places, times) = (
                 rows.column(0).as_string::<i32>(),
@@ -379,7 +371,6 @@ impl<'a> SourceWriter<'a> {
             all.push(rejected_rows(
                 &view,
                 &places.iter().flatten().zip(times.values()).map(removal).collect::<Vec<_>>(),
-                level,
             )?);
             Ok(())
         };

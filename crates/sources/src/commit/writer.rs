@@ -19,7 +19,7 @@ use lineate_node::{
 };
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
-use lineate_state::{catalog::sources::Origin, command::SourceStep, level::Level, meta::StoredSource};
+use lineate_state::{catalog::sources::Origin, command::SourceStep, meta::StoredSource};
 use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition, limits};
 
 use super::{advice, spool::Spool};
@@ -120,11 +120,6 @@ impl<'a> SourceWriter<'a> {
         self.targets.receivers.iter().map(|receiver| &receiver.view)
     }
 
-    /// The present level of the cluster.
-    pub(super) fn level(&self) -> Level {
-        self.node.meta().read().level()
-    }
-
     /// How many messages a batch should have at most.
     pub(crate) fn most_messages(&self) -> usize {
         let row_bytes: u64 = self.views().map(|view| least_row_bytes(ViewSchema::of(view).arrow())).sum();
@@ -214,7 +209,7 @@ impl<'a> SourceWriter<'a> {
                 rejected_at,
             };
             // An erasure since the file was written counts.
-            let as_written = rejected_rows(view, &[RejectedChange::Add(rejected.clone())], self.level())?;
+            let as_written = rejected_rows(view, &[RejectedChange::Add(rejected.clone())])?;
             if erased.staying(&as_written, &schema)?.is_some() {
                 rejected.error = ERASED_MESSAGE.to_owned();
             }
@@ -222,7 +217,7 @@ impl<'a> SourceWriter<'a> {
         };
         let changes: Vec<RejectedChange> = outcomes.iter().map(change).collect::<Result<_>>()?;
         let mut rejected = Spool::new(self.node, view)?;
-        rejected.add(&rejected_rows(view, &changes, self.level())?).await?;
+        rejected.add(&rejected_rows(view, &changes)?).await?;
         let rejected = rejected.finish(format!("rejected {}", self.stored.source)).await?;
         self.load(SourceRows::Files(files), rejected, step).await
     }
@@ -300,7 +295,7 @@ impl<'a> SourceWriter<'a> {
             (count + rejected.len() > 0, rows.first().and_then(|rows| self.empty_rows_after(rows)));
         let step = SourceStep { empty_rows, ..step };
         let pusher = self.node.writes().pusher_of(&system(), receivers.clone());
-        let rejected = (view.clone(), rejected_rows(view, rejected, self.level())?);
+        let rejected = (view.clone(), rejected_rows(view, rejected)?);
         let Some(push) = pusher.prepare_step(rows, rejected, self.next(step)).await? else {
             return Ok(false);
         };
@@ -396,8 +391,7 @@ impl<'a> SourceWriter<'a> {
 
     /// The number of empty rows that a step stores with these rows of the newest version, if it changes. Only messages can lack columns.
     fn empty_rows_after(&self, rows: &RecordBatch) -> Option<u32> {
-        let is_counted = matches!(self.stored.source.origin, Origin::Topic { .. })
-            && self.node.meta().read().level() >= Level::RANKING_FEATURES;
+        let is_counted = matches!(self.stored.source.origin, Origin::Topic { .. });
         let before = self.stored.empty_rows;
         let after = is_counted.then(|| empty_rows::after(before, &self.targets.newest, rows)).flatten();
         after.filter(|after| Some(*after) != before)

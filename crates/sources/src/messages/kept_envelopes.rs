@@ -7,7 +7,6 @@
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use lineate_state::level::Level;
 use serde_json::Value;
 
 use super::{Rejected, RejectedChange};
@@ -17,13 +16,11 @@ const BEFORE_BYTES: &str = "{\"__bytes\":\"";
 const BEFORE_KEY: &str = "\",\"__key\":";
 const BEFORE_SCHEMA_ID: &str = "\0__key_schema_id:";
 
-/// Returns some changes as they are stored. Nodes of earlier levels would take that for the key and the payload themselves.
-pub(super) fn stored(changes: &[RejectedChange], level: Level) -> Vec<RejectedChange> {
+/// Returns some changes as they are stored.
+pub(super) fn stored(changes: &[RejectedChange]) -> Vec<RejectedChange> {
     let mut changes = changes.to_vec();
     for change in &mut changes {
-        if level >= Level::FEEDS
-            && let RejectedChange::Add(one) | RejectedChange::AddAt(one, _) = change
-        {
+        if let RejectedChange::Add(one) | RejectedChange::AddAt(one, _) = change {
             if let (Some(key), Some(Ok(json))) = (&mut one.envelope.key, &one.envelope.decoded_key) {
                 *key = joined_key(key, json);
             } else if let (Some(key), Some(id)) = (&mut one.envelope.key, &one.envelope.key_schema_id) {

@@ -17,9 +17,8 @@ use lineate_node::{
     Error, Result,
     api::{Content, Envelope, Messages},
 };
-use lineate_replica::{ERASED_MESSAGE, PLACEHOLDER_MESSAGE};
+use lineate_replica::PLACEHOLDER_MESSAGE;
 use lineate_segment::schema::ViewSchema;
-use lineate_state::level::Level;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
 use super::{envelopes::framed_json, kept_envelopes};
@@ -128,14 +127,12 @@ impl Rejected {
         Ok(Messages { envelopes: vec![self.envelope.clone()], content })
     }
 
-    fn rows(&self, sent_at: TimestampUs, level: Level) -> [Row<'_>; 2] {
+    fn rows(&self, sent_at: TimestampUs) -> [Row<'_>; 2] {
         let Self { envelope: Envelope { place, time, key, .. }, error, payload, decoded, rejected_at } = self;
-        // Nodes of earlier levels would search the placeholder for keys.
-        let bare_error = if level >= Level::SKEW { PLACEHOLDER_MESSAGE } else { ERASED_MESSAGE };
         let bare = || Row {
             place: shortened(place),
             sent_at: sent_at.0,
-            error: Some(bare_error.to_owned()),
+            error: Some(PLACEHOLDER_MESSAGE.to_owned()),
             time: time.map(|time| time.0),
             rejected_at: Some(rejected_at.0),
             ..Row::default()
@@ -161,17 +158,13 @@ impl Rejected {
 ///
 /// # Errors
 /// The view has other columns than the store gave it.
-pub(crate) fn rejected_rows(
-    view: &ViewDefinition,
-    changes: &[RejectedChange],
-    level: Level,
-) -> Result<RecordBatch> {
-    let changes = kept_envelopes::stored(changes, level);
+pub(crate) fn rejected_rows(view: &ViewDefinition, changes: &[RejectedChange]) -> Result<RecordBatch> {
+    let changes = kept_envelopes::stored(changes);
     let mut rows = Vec::with_capacity(2 * changes.len());
     for change in &changes {
         match change {
-            RejectedChange::Add(rejected) => rows.extend(rejected.rows(rejected.sent_at(), level)),
-            RejectedChange::AddAt(rejected, sent_at) => rows.extend(rejected.rows(*sent_at, level)),
+            RejectedChange::Add(rejected) => rows.extend(rejected.rows(rejected.sent_at())),
+            RejectedChange::AddAt(rejected, sent_at) => rows.extend(rejected.rows(*sent_at)),
             RejectedChange::Remove(place, sent_at) => {
                 rows.push(Row {
                     place: shortened(place),

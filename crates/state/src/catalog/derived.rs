@@ -25,11 +25,6 @@ impl Catalog {
         read.into_values().flat_map(|view| self.with_inputs(view))
     }
 
-    /// Whether a live service reads a history without a derived view between them.
-    pub fn is_served_directly(&self, history: HistoryId) -> bool {
-        !self.live_readers(self.recorded_in(history)).is_empty()
-    }
-
     /// Says for each derived view that is computed from a history whether it still gets new rows once these go to another history. `added`
     /// are the views that get a new version in the plan that causes this.
     pub fn effects_on_derived_views(&self, history: HistoryId, added: &BTreeSet<&Name>) -> Vec<String> {

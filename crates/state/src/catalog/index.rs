@@ -190,7 +190,6 @@ mod tests {
             let plan = catalog.plan(&serde_json::from_value(file).expect("definitions")).expect("plans");
             for moved in &plan.moved_writes {
                 catalog.effects_on_derived_views(moved.from_history, &Default::default());
-                catalog.is_served_directly(moved.from_history);
             }
             let (catalog_version, resolved) = (plan.catalog_version, plan.resolved);
             let define = Define { catalog_version, resolved, assertions: Vec::new() };

@@ -4,7 +4,7 @@ use expect_test::expect;
 use lineate_ledger::{Record, record::PreviousLog};
 use lineate_state::{
     Refusal, RunNumber,
-    catalog::{CheckedExpression, ExpressionEngine, Revising},
+    catalog::{CheckedExpression, ExpressionEngine, Revising, watches::Watch},
     command::{
         Command, Define, DriftState, DriftStatistic, FieldPresence, KnownFile, Reply, RunKey, Seal,
         SeenFields, SourceMode, SourcePosition, SourceStep, StreamedFrom, Write,
@@ -24,6 +24,11 @@ use crate::{
 };
 
 fn define(host: &mut Host, more: Value) -> Result<Reply, String> {
+    let planned = plan_view(host, more)?;
+    Ok(host.apply(Command::Define(planned)))
+}
+
+fn plan_view(host: &Host, more: Value) -> Result<Define, String> {
     let mut view = json!({"name": "one", "entity": "thing", "event_time": "at", "features": [{"name": "x", "type": "int64"}]});
     view.as_object_mut().expect("a map").extend(more.as_object().expect("a map").clone());
     let plan = host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]})));
@@ -32,7 +37,7 @@ fn define(host: &mut Host, more: Value) -> Result<Reply, String> {
     for (change, number) in resolved.watches.iter_mut().flatten().zip(0..) {
         change.note = Some(hash(100 + 4 * catalog_version as u8 + number));
     }
-    Ok(host.apply(Command::Define(Define { catalog_version, resolved, assertions: vec![] })))
+    Ok(Define { catalog_version, resolved, assertions: vec![] })
 }
 
 fn topic(topic: &str) -> Value {
@@ -246,7 +251,6 @@ fn a_source_cannot_leave_its_connection_or_have_fields_without_effect() {
         (json!({"delta": "s3://other/table"}), "no URL"),
         (json!({"topic": "^pay.*"}), "not the name of a topic"),
         (json!({"table": "SELECT 1"}), "make a view in the database"),
-        (json!({"table": "public.t"}), "from: {at: __timestamp}"),
         (
             json!({"table": "public.t", "cursor": "at", "compare": "1d", "since": "2024-03-01T00:00:00Z"}),
             "before `since`",
@@ -409,22 +413,26 @@ fn existing_snapshots_stay_whole_until_they_are_upgraded() {
     let mut view =
         json!({"entity": "thing", "event_time": "at", "features": [{"name": "x", "type": "int64"}]});
     view["source"] = json!({"connection": "c", "table": "s.t"});
+    let with_own_times = view.clone();
+    view["from"] = json!({"at": "__timestamp"});
     let mut of_events = view.clone();
     of_events["identity"] = json!(["x"]);
     assert!(define(&mut host, of_events).expect_err("is refused").contains("would repeat its events"));
-    view["from"] = json!({"at": "__timestamp"});
-    assert_eq!(define(&mut host, view.clone()), Ok(Reply::Done));
+    // Releases before 0.15 stored this definition without `changes`.
+    let mut earlier = plan_view(&host, view.clone()).expect("plans");
+    for change in earlier.resolved.watches.iter_mut().flatten() {
+        if let Some(Watch::Source(source)) = &mut change.watch {
+            source.changes = None;
+        }
+    }
+    assert_eq!(host.apply(Command::Define(earlier)), Reply::Done);
+    assert!(define(&mut host, with_own_times).expect_err("is refused").contains("from: {at: __timestamp}"));
 
-    for (view_name, level, upgrade, mirrors) in [
-        ("one", Level::FEEDS, false, false),
-        ("one", Level::FEEDS, true, true),
-        ("one", Level::SKEW, true, false),
-        ("added", Level::FEEDS, false, true),
-        ("added", Level::SKEW, false, false),
-    ] {
+    for (view_name, upgrade, mirrors) in [("one", false, false), ("one", true, true), ("added", false, true)]
+    {
         view["name"] = view_name.into();
         let file = read(json!({"project": "p", "views": [view]}));
-        let revising = Revising::at(level, upgrade);
+        let revising = Revising::at(Level::FEEDS, upgrade);
         let plan =
             host.store.meta.catalog().plan_revising(&file, &WithoutExpressions, revising).expect("plans");
         let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");

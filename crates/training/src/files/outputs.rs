@@ -17,14 +17,11 @@ const WINDOW_GROUPS: usize = 16;
 const SMALL_FILES: usize = 64;
 /// A later file ends with the row group that reaches this number of rows.
 const LARGE_ROWS: usize = 1_000_000;
-/// The same for a store below level 13, which cannot record the hash of a download of several files.
-const OLD_ROWS: usize = 4 * 1024 * 1024;
 
 /// How the rows are divided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileSizes {
     Small,
-    BelowLevel13,
     /// One file has all rows.
     Whole,
 }
@@ -58,7 +55,6 @@ impl<'b> OutputFiles<'b> {
         match self.sizes {
             FileSizes::Small if self.finished.len() < SMALL_FILES => SMALL_ROWS,
             FileSizes::Small => LARGE_ROWS,
-            FileSizes::BelowLevel13 => OLD_ROWS,
             FileSizes::Whole => usize::MAX,
         }
     }

@@ -79,12 +79,8 @@ pub async fn begin_parts(node: &Node, request: PartsRequest) -> Result<BegunPart
 async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) -> Result<BegunParts> {
     let PartsRequest { project, name, service, labels, time_column, mode, snapshot, split, targets } =
         request;
-    node.records().require_parts().await?;
     let plan = node.definitions().live_service_plan(project.as_ref(), &service)?;
     let split = split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
-    if split.as_ref().is_some_and(Split::has_gap) {
-        node.records().require_split_gaps().await?;
-    }
     let mut targets = targets.resolve(&node, node.meta().read().catalog(), &plan)?;
     let read = with_targets(&plan, &targets);
     // Their next step would make the ticket void.

@@ -8,12 +8,15 @@ use arrow::{
     ipc::writer::StreamWriter,
 };
 use bytes::Bytes;
-use lineate_node::{Node, api::EntityKeys};
+use lineate_node::{
+    Node,
+    api::{EntityKeys, ErasureTerm},
+};
 use lineate_state::meta::DatasetState;
 use lineate_training::{
     DatasetFile, DatasetReport, DatasetRequest, DatasetRows, Error, JoinedPart, PartsRequest, PartsToCommit,
-    Result, Targets, Ticket, begin_parts, commit_parts, create_split, erase_rows, join_part, list_parts,
-    plan_erasure, verify, verify_part,
+    Result, Targets, Ticket, begin_parts, commit_parts, erase_rows, join_part, list_parts, plan_erasure,
+    verify, verify_part,
 };
 use lineate_types::{EntityKey, Hash, KeyValue, Requester, VersionedName, limits};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -84,7 +87,8 @@ async fn create_whole(node: &Node, numbers: Range<i64>, split: Option<&str>) -> 
         run: None,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     };
-    create_split(node, &tester(), request, split.map(str::to_owned), quiet()).await.expect("joins");
+    let labels = lineate_training::LabelOptions { split: split.map(str::to_owned), ..Default::default() };
+    lineate_training::create(node, &tester(), request, labels, quiet()).await.expect("joins");
     state(node, "whole")
 }
 
@@ -221,7 +225,7 @@ async fn an_erasure_names_parts_whose_sample_lacks_the_key() {
     let ticket = begin(&node).await;
     let parts = join_all(&node, &ticket).await;
     commit(&node, &ticket, &parts).await.expect("is recorded");
-    let plan = plan_erasure(&node, lga(), quiet()).await.expect("plans");
+    let plan = plan_erasure(&node, None, lga(), ErasureTerm::Ordinary, quiet()).await.expect("plans");
     assert!(plan.rows.datasets.is_empty() && plan.incomplete.is_some(), "{plan:?}");
     let is_named =
         |(_, message): &(_, String)| message.contains("parted@v1") && message.contains("s3://sets/parted");

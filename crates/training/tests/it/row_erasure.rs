@@ -5,7 +5,7 @@ use std::{fs, sync::Arc};
 use arrow::array::{Array, AsArray};
 use lineate_node::{
     Node,
-    api::{EntityKeys, Notice, OnProgress, Progress, RowsOfView},
+    api::{EntityKeys, ErasureTerm, Notice, OnProgress, Progress, RowsOfView},
 };
 use lineate_training::{
     DatasetRequest, DatasetRows, Error, RowsOfDataset, RowsOfKeys, count_rows, erase_rows,
@@ -273,9 +273,11 @@ async fn predictions_and_queries_are_erased_whichever_step_is_interrupted() {
         for ((name, query), labels) in queries.into_iter().zip([OUTCOMES, &OUTCOMES.replace(",a", ",c")]) {
             let request =
                 DatasetRequest { spine_path: query.into(), ..request(&node, name, "outputs", labels).await };
-            lineate_training::create(&node, &tester(), request, quiet()).await.expect("joins");
+            lineate_training::create(&node, &tester(), request, Default::default(), quiet())
+                .await
+                .expect("joins");
         }
-        let planned = plan_erasure(&node, lga(), quiet()).await.expect("counts");
+        let planned = plan_erasure(&node, None, lga(), ErasureTerm::Ordinary, quiet()).await.expect("counts");
         assert_eq!((planned.rows.views.len(), planned.rows.datasets.len(), planned.queries.len()), (1, 1, 2));
 
         // The task of the erasure ends at once, as if the process had.
@@ -287,7 +289,11 @@ async fn predictions_and_queries_are_erased_whichever_step_is_interrupted() {
         let node = open(directory.path()).await;
         assert_eq!(node.erasures().row_eraser().unfinished().len(), 1, "{phase}");
         finish_row_erasures(&node).await.expect("completes without the key");
-        assert_eq!(plan_erasure(&node, lga(), quiet()).await.expect("counts"), Default::default(), "{phase}");
+        assert_eq!(
+            plan_erasure(&node, None, lga(), ErasureTerm::Ordinary, quiet()).await.expect("counts"),
+            Default::default(),
+            "{phase}"
+        );
         let rows: Vec<u64> = node.meta().read().datasets().map(|dataset| dataset.draft.rows).collect();
         assert_eq!((rows, node.health().status().sealed_rows), (vec![1, 2], 1), "{phase}");
         node.shutdown().await.expect("stops");

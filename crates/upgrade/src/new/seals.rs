@@ -20,15 +20,13 @@ use lineate_segment::{
     run::RowSource,
     schema::COMMIT_TIME_COLUMN,
 };
-use lineate_state::rows::SealedRun;
+use lineate_state::{meta::LedgerState, rows::SealedRun};
 use lineate_storage::blob::DirBlobs;
 use lineate_types::{BucketRange, Hash, HistoryId, TimestampUs, ViewId};
 
 use super::rows::{Rows, ShardRun, schema_of};
 use crate::{Error, Result, old::Meta, progress};
 
-/// The ordinals of loaded rows start here in format 2, and those of streamed rows at 0.
-const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 /// The number of seals that are hashed in one pass over the rows. Each needs memory for every column.
 const SEALS_AT_ONCE: usize = 256;
 
@@ -141,7 +139,8 @@ fn hash(
     let hashers = spans.iter().map(|span| SpanHasher::new(meta, span));
     let mut hashers = hashers.collect::<Result<Vec<_>>>()?;
     let is_wanted = |rank: &Rank| {
-        rank.ordinal < FIRST_LOADED_ORDINAL && (first.start..last.end).contains(&rank.commit_time)
+        rank.ordinal < LedgerState::FIRST_LOADED_ORDINAL
+            && (first.start..last.end).contains(&rank.commit_time)
     };
     for buckets in BucketRange::all().map(BucketRange::buckets) {
         let streamed = segments.iter().filter(|sealed| sealed.load.is_none()).map(|sealed| &sealed.segment);

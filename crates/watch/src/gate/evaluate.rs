@@ -29,7 +29,7 @@ use lineate_types::{Hash, Name, NodeRef, Principal, VersionedName, limits};
 
 use super::{
     groups::check_uncut,
-    scored::{ALL_ROWS, MOST_ROWS, Scored},
+    scored::{ALL_ROWS, Scored},
     test_rows::{self, TestRows, position_of},
 };
 use crate::{Result, blocking, invalid, models, unreadable};
@@ -83,21 +83,9 @@ impl EvaluationOptions {
 /// Evaluates a version. A repetition adds another training set, and no use of the test set.
 ///
 /// # Errors
-/// The outputs do not fit the labels, or no metric can be computed from them.
+/// The outputs do not fit the labels, no metric can be computed from them, the test set lacks the part, or its groups have no such
+/// metrics.
 pub async fn evaluate(
-    node: &Node,
-    principal: &Principal,
-    request: EvaluationRequest,
-    progress: OnProgress,
-) -> Result<EvaluationState> {
-    evaluate_with(node, principal, request, EvaluationOptions::default(), progress).await
-}
-
-/// Like [`evaluate`], for one part of a split, or with the metrics of rankings.
-///
-/// # Errors
-/// Also if the test set lacks the part, if its groups have no such metrics, or if a node runs an earlier release.
-pub async fn evaluate_with(
     node: &Node,
     principal: &Principal,
     request: EvaluationRequest,
@@ -106,9 +94,6 @@ pub async fn evaluate_with(
 ) -> Result<EvaluationState> {
     let EvaluationRequest { model, test, label, outputs: (upload, path) } = request;
     let rankings = options.rankings()?;
-    if options.split.is_some() || options.group.is_some() {
-        node.records().require_evaluation_options().await?;
-    }
     let (reader, set, name, asked) = (node.clone(), test.clone(), label.clone(), options.clone());
     let (rows, outputs) = blocking(move || {
         let rows = TestRows::new(&reader, &set, asked.split.as_deref())?;
@@ -138,7 +123,16 @@ pub async fn evaluate_with(
         run: None,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     };
-    let version = lineate_training::create(node, principal, request, progress).await?.versioned.version;
+    let version = lineate_training::create(
+        node,
+        principal,
+        request,
+        lineate_training::LabelOptions::default(),
+        progress,
+    )
+    .await?
+    .versioned
+    .version;
     let stored = node.records().dataset(&draft.project, &VersionedName { name, version: Some(version) })?;
     for to in [model.record, test.record] {
         let (from, to, role) = (NodeRef::Id(stored.record), NodeRef::Id(to), Role::WasDerivedFrom);
@@ -172,8 +166,9 @@ fn checked_outputs(
 ) -> Result<ArrayRef> {
     let test = &tested.set;
     let (rows, title) = (tested.count(), test_rows::title(test, options.split.as_deref()));
-    if rows > MOST_ROWS || rows == 0 {
-        return Err(invalid(format!("{title} has {rows} rows, and a test set has 1 to {MOST_ROWS}")));
+    if rows > limits::TEST_SET_ROWS || rows == 0 {
+        let most = limits::TEST_SET_ROWS;
+        return Err(invalid(format!("{title} has {rows} rows, and a test set has 1 to {most}")));
     }
     let position = position_of(test, label)?;
     if position >= test.draft.spine.columns as usize {

@@ -21,7 +21,7 @@ use lineate_statistics::metrics::tolerance;
 use lineate_types::{Hash, Name, SPLIT_COLUMN, TimestampUs, VersionedName};
 use serde::{Deserialize, Serialize};
 
-pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate, evaluate_with};
+pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate};
 use self::{
     groups::check_uncut,
     own_definitions::OwnDefinitions,
@@ -93,19 +93,11 @@ struct Recorded {
     findings: Vec<Finding>,
 }
 
-/// Tries the gate of an alias for a version. Blocks.
+/// Tries the gate of an alias for a version. `promoter` is the agent that is about to promote the version. Blocks.
 ///
 /// # Errors
 /// A record is damaged. Any other error makes the result unknown.
-pub fn try_gate(node: &Node, model: &ModelState, alias: &Name, gate: &Gate) -> Result<Trial> {
-    try_gate_with(node, model, alias, gate, OnWithdrawnRows::Refuse, None)
-}
-
-/// Like [`try_gate`], with a choice about withdrawn rows. `promoter` is the agent that is about to promote the version.
-///
-/// # Errors
-/// Those of [`try_gate`].
-pub fn try_gate_with(
+pub fn try_gate(
     node: &Node,
     model: &ModelState,
     alias: &Name,

@@ -31,10 +31,9 @@ use lineate_segment::{
 use lineate_state::{
     Refusal,
     command::{
-        Command, DatasetErasure, Erase, ErasedSegment, FileDraft, HistoryErasure, RemainingDataset, Reply,
-        RowErasureStep, RowsOfOtherKeys, SpineDraft,
+        Command, DatasetErasure, Erase, ErasedSegment, HistoryErasure, RemainingDataset, Reply,
+        RowErasureStep, RowsOfOtherKeys,
     },
-    meta::DatasetState,
     rows::ReadLog,
 };
 use lineate_storage::blob::Lease;
@@ -439,8 +438,7 @@ impl RowEraser {
         self.replica.commands.copy_replacements(&lease, &outputs).await?;
         let mut found = RowsOfKeys::default();
         affected.iter().for_each(|segment| found.add(&segment.found));
-        let keeps_periods = self.replica.meta().level() >= lineate_state::level::Level::AGEING;
-        let of_other_keys = keeps_periods.then(|| RowsOfOtherKeys::at_times(found.times_of_other_keys()));
+        let of_other_keys = Some(RowsOfOtherKeys::at_times(found.times_of_other_keys()));
         let rows = found.rows().cast_signed();
         let records = self.replica.meta().records_of_rows(history, &found.commits);
         let inputs = affected.iter().map(|Affected { number, info, .. }| ErasedSegment {
@@ -514,38 +512,12 @@ impl RowEraser {
         rewriting.await?.map(Some)
     }
 
-    /// Replaces the files of a training set by others without the erased rows, and records it. Does nothing if it was removed. `lease` has
-    /// the new files. Others stay, and may be on other nodes only.
+    /// Replaces the files of a training set by others without the erased rows, and records it with the sealed hashes of the new columns and
+    /// files. Does nothing if it was removed. `lease` has the new files. Others stay, and may be on other nodes only.
     ///
     /// # Errors
-    /// Returns [`Refusal::RowsErased`] if the files were replaced since `dataset` was read.
+    /// Returns [`Refusal::RowsErased`] if the files were replaced since `step` was made.
     pub async fn replace_files(
-        &self,
-        erasure: u64,
-        dataset: &DatasetState,
-        lease: &Lease,
-        spine: SpineDraft,
-        files: Vec<FileDraft>,
-    ) -> Result<()> {
-        self.replace_files_and_download(erasure, dataset, lease, spine, files, None).await
-    }
-
-    /// Like [`Self::replace_files`], with the hash of the download of the new files.
-    pub async fn replace_files_and_download(
-        &self,
-        erasure: u64,
-        dataset: &DatasetState,
-        lease: &Lease,
-        spine: SpineDraft,
-        files: Vec<FileDraft>,
-        download: Option<Hash>,
-    ) -> Result<()> {
-        let step = DatasetErasure { download, ..dataset.erasure_step(erasure, spine, files) };
-        self.replace_files_and_hashes(step, lease, None, BTreeSet::new()).await
-    }
-
-    /// Like [`Self::replace_files`], and seals the hashes of the new columns and files.
-    pub async fn replace_files_and_hashes(
         &self,
         mut step: DatasetErasure,
         lease: &Lease,

@@ -23,8 +23,7 @@ use lineate_replica::{Cancellation, MemoryLimit, Replica};
 use lineate_segment::{Rank, Segment, run::RowSource, schema::ViewSchema};
 use lineate_state::{
     command::{Command, RemainingRows, RowErasureStep, TextBlob},
-    level::Level,
-    meta::RowsHash,
+    meta::{LedgerState, RowsHash},
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, limits};
@@ -45,8 +44,6 @@ use crate::{
 const COLUMNS_AT_ONCE: usize = 1_024;
 /// The most hashes that one command of an operator records.
 const HASHES_AT_ONCE: usize = 4_096;
-/// The ordinal of the first row of a load in format 2, where pushed rows could have the commit time of a load.
-const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
 /// The text of the assertion that rows were changed.
 const CHANGED: &str = "the rows did not match their hash when an erasure was about to replace it";
 
@@ -153,7 +150,7 @@ impl RowHashes {
     /// the records say so.
     ///
     /// # Errors
-    /// Those of [`Self::check`], the level of the store is too low, or this node does not lead.
+    /// Those of [`Self::check`], or this node does not lead.
     pub async fn record(
         &self,
         principal: &Principal,
@@ -161,7 +158,6 @@ impl RowHashes {
         progress: &OnProgress,
         stop: &Cancellation,
     ) -> Result<HashedRows> {
-        self.replica.require_level(Level::REMAINING_ROWS).await?;
         let agent = self.replica.commands.agent(principal).await?;
         let _alone = self.compactor.lock().await;
         if self.needs_table(history, &BTreeMap::new()) {
@@ -210,9 +206,6 @@ impl RowHashes {
         };
         let mut unhashed = self.unhashed_in_tables(&order)?;
         let meta = self.replica.meta();
-        if meta.level() < Level::REMAINING_ROWS {
-            return Ok(Vec::new());
-        }
         for entry in meta.ledger().erasures_around(Commitment(order)) {
             let Record::Erasure(Erasure { about, texts, order: Some(found), rows: Some(_), .. }) =
                 meta.ledger().record_of(&entry)?
@@ -262,7 +255,7 @@ impl RowHashes {
         let left: BTreeMap<Hash, u64> = {
             let meta = self.replica.meta();
             let left = losing.iter().map(|(id, lost)| (*id, meta.remaining_rows(id).saturating_sub(*lost)));
-            left.filter(|(_, rows)| *rows > 0 && meta.level() >= Level::REMAINING_ROWS).collect()
+            left.filter(|(_, rows)| *rows > 0).collect()
         };
         let opened = self.open(history, left.keys().copied().collect(), |recorded| recorded.hash.is_some());
         let erased = Arc::new(LeavingRows::Erased { rows: erased, losing: losing.clone() });
@@ -439,7 +432,8 @@ impl Opened {
     }
 
     fn is_loaded(&self, rank: &Rank) -> bool {
-        let is_pushed = Some(rank.commit_time) <= self.upgraded_until && rank.ordinal < FIRST_LOADED_ORDINAL;
+        let is_pushed =
+            Some(rank.commit_time) <= self.upgraded_until && rank.ordinal < LedgerState::FIRST_LOADED_ORDINAL;
         !is_pushed && self.loads.contains(&rank.commit_time)
     }
 }

@@ -6,10 +6,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use lineate_replica::{Replica, system};
-use lineate_state::{
-    command::{Command, RewrittenBlob},
-    level::Level,
-};
+use lineate_state::command::{Command, RewrittenBlob};
 use lineate_storage::blob::Lease;
 use lineate_types::Hash;
 use tokio::{task::spawn_blocking, time::timeout};
@@ -109,7 +106,7 @@ impl TextPacker {
         let meta = self.replica.meta();
         let texts = meta.texts();
         self.settled = self.settled.min(texts.blob_count());
-        if meta.level() < Level::AGEING || texts.blob_count() < self.settled + SMALL_BLOBS {
+        if texts.blob_count() < self.settled + SMALL_BLOBS {
             return Vec::new();
         }
         self.skipped.retain(|blob| texts.has_blob(blob));

@@ -23,7 +23,6 @@ use lineate_state::{
         watches::{Watch, WatchChange},
     },
     command::{Command, Define, Reply},
-    level::Level,
 };
 use lineate_types::{HistoryId, Name, Requester, ServiceDefinition, ViewDefinition};
 
@@ -110,16 +109,6 @@ impl Applying {
             replica.commands.check_space()?;
             let needed = plan.resolved.level_in(replica.meta().catalog());
             replica.require_level(needed).await?;
-            // An earlier release would store nulls for a path or `__schema`. The state cannot refuse one, since old logs have names with dots.
-            let is_path = |from: &str| from.contains('.') || from == lineate_state::catalog::sources::SCHEMA;
-            let has_paths = plan
-                .resolved
-                .views
-                .iter()
-                .any(|view| view.sources.iter().flatten().any(|(_, from)| is_path(from)));
-            if has_paths {
-                replica.require_level(Level::FEEDS).await?;
-            }
             let outcome = if awaited.is_empty() {
                 match self.define(plan, &updates).await {
                     Ok(answered) if answered.repeated => return Ok(repeated),
@@ -337,7 +326,6 @@ fn planned(
 ) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
-    let level = replica.meta().level();
     let with_agents = approvers::with_agents(replica, file)?;
     let mut plan = catalog.plan_revising(&with_agents, &engine::Engine(replica.expressions), revising)?;
     approvers::describe(replica, &with_agents, &mut plan.changes);
@@ -368,13 +356,6 @@ fn planned(
             change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
             if rows.history(moved.from_history).is_some() {
                 change.breaks.extend(catalog.effects_on_derived_views(moved.from_history, &added));
-                let is_read = moved.also.iter().any(|also| also.history == moved.from_history);
-                if level < Level::REVISIONS && is_read && !catalog.is_served_directly(moved.from_history) {
-                    change.breaks.push(format!(
-                        "but {} misses the rows that are written until all nodes run this release; upgrade them first",
-                        moved.from
-                    ));
-                }
             }
         }
     }

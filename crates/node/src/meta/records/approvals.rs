@@ -3,10 +3,7 @@
 use std::collections::BTreeSet;
 
 use lineate_replica::Replica;
-use lineate_state::{
-    command::{ApproveFor, Command, Reply},
-    level::Level,
-};
+use lineate_state::command::{ApproveFor, Command, Reply};
 use lineate_types::{Hash, Name, NodeRef, Requester};
 
 use crate::{Error, Result};
@@ -32,9 +29,6 @@ pub(crate) async fn approve(
     note: &str,
     for_alias: Option<(Name, BTreeSet<Hash>)>,
 ) -> Result<Approved> {
-    if for_alias.is_some() {
-        replica.require_level(Level::GOVERNANCE).await?;
-    }
     let node = replica.meta().resolve(wanted)?.id;
     let answered = match replica
         .answer_if_repeated(requester, |reply| matches!(reply, Reply::Recorded { .. }))

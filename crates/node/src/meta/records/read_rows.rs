@@ -3,13 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_replica::Replica;
-use lineate_state::{
-    command::{Command, WithdrawnRows},
-    level::Level,
-};
-use lineate_types::{
-    ErrorKind, HasKind, Hash, HistoryId, NodeKind, NodeRef, Principal, TimestampUs, VersionedName, ViewId,
-};
+use lineate_state::command::{Command, WithdrawnRows};
+use lineate_types::{Hash, HistoryId, NodeKind, NodeRef, Principal, TimestampUs, VersionedName, ViewId};
 
 use crate::{Error, Result};
 
@@ -45,8 +40,7 @@ pub(crate) fn histories_of(replica: &Replica, wanted: &NodeRef) -> Result<BTreeM
     Ok(views.map(|view| (view.recorded_history(), view.id)).collect())
 }
 
-/// Returns the records of the sealed rows of a view up to a commit time. If there are many, records their collections first. Until all nodes
-/// of a cluster can do that, it then returns none.
+/// Returns the records of the sealed rows of a view up to a commit time. If there are many, records their collections first.
 ///
 /// # Errors
 /// This node does not lead, or the disk is full.
@@ -59,10 +53,6 @@ pub(crate) async fn records_of_rows(
     let recorded = || replica.meta().records_of_read_rows(view, up_to);
     if let Some(records) = recorded()? {
         return Ok(records);
-    }
-    match replica.require_level(Level::WITHDRAWALS).await {
-        Err(error) if error.kind() == ErrorKind::Conflict => return Ok(BTreeSet::new()),
-        raised => raised?,
     }
     // A collection is recorded once, so the command needs no session.
     replica.commands.propose(principal, None, Command::CollectRows { view, up_to }).await?;

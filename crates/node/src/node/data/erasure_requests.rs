@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_replica::system;
 use lineate_state::{
     command::{Command, Reply, RowErasureStep, TagsByEntity},
-    level::Level,
     rows::WaitingKey,
 };
 use lineate_types::{DurationUs, Hash, Requester, TimestampUs};
@@ -25,7 +24,7 @@ impl ErasuresHandle<'_> {
     /// Records keys for a sweep. Returns the record and the deadline; for a retry, those of the first attempt.
     ///
     /// # Errors
-    /// This node does not lead, some nodes run an earlier release, or there are too many keys.
+    /// This node does not lead, or there are too many keys.
     pub async fn request(
         self,
         requester: &Requester,
@@ -35,9 +34,6 @@ impl ErasuresHandle<'_> {
         term: ErasureTerm,
     ) -> Result<(Hash, TimestampUs)> {
         let replica = &self.node.inner.replica;
-        if term == ErasureTerm::ForGood {
-            replica.require_level(Level::KEPT_PAST).await?;
-        }
         let keys = self.tags_of(keys).await?;
         let step = move |order| match term {
             ErasureTerm::Ordinary => RowErasureStep::Request { keys, order, within, requested: None },
@@ -140,7 +136,6 @@ impl ErasuresHandle<'_> {
         step: impl FnOnce(Hash) -> RowErasureStep,
     ) -> Result<Reply> {
         let replica = &self.node.inner.replica;
-        replica.require_level(Level::AGEING).await?;
         let texts = replica.commands.store_texts(&requester.principal, &[order.as_bytes()]).await?;
         let [order] = *texts.commitments() else {
             return Err(Error::Internal("a text has no commitment".into()));

@@ -3,7 +3,6 @@
 use lineate_replica::system;
 use lineate_state::{
     command::{Command, Reply, RowErasureStep},
-    level::Level,
     rows::Exclusion,
 };
 use lineate_types::{Hash, Requester, limits};
@@ -18,9 +17,8 @@ impl ErasuresHandle<'_> {
     /// Begins an erasure that keeps its keys out until they are admitted, and returns its number. The caller holds the turn of the eraser.
     ///
     /// # Errors
-    /// This node does not lead, some nodes run an earlier release, or there are too many keys.
+    /// This node does not lead, or there are too many keys.
     pub async fn begin_for_good(self, requester: &Requester, keys: &EntityKeys, order: &str) -> Result<u64> {
-        self.node.inner.replica.require_level(Level::KEPT_PAST).await?;
         let keys = self.tags_of(keys).await?;
         match self
             .propose_step(requester, order, |order| RowErasureStep::BeginForGood { keys, order })
@@ -34,9 +32,8 @@ impl ErasuresHandle<'_> {
     /// Lets new rows of keys in again that were erased for good. Returns the record.
     ///
     /// # Errors
-    /// This node does not lead, some nodes run an earlier release, or a key is not kept out.
+    /// This node does not lead, or a key is not kept out.
     pub async fn admit(self, requester: &Requester, keys: &EntityKeys, order: &str) -> Result<Hash> {
-        self.node.inner.replica.require_level(Level::KEPT_PAST).await?;
         let keys = self.tags_of(keys).await?;
         match self.propose_step(requester, order, |order| RowErasureStep::Admit { keys, order }).await? {
             Reply::Recorded { record } => Ok(record),
@@ -53,7 +50,6 @@ impl ErasuresHandle<'_> {
         let known = replica.rows().erasures().clone();
         listed.retain(|key| known.exclusion(&key.tag).is_none_or(|known| known.changed < key.changed));
         for keys in listed.chunks(RESTORED_AT_ONCE) {
-            replica.require_level(Level::KEPT_PAST).await?;
             let command = Command::EraseRows(RowErasureStep::ExcludeAgain(keys.to_vec()));
             replica.commands.propose(&system(), None, command).await?;
         }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use lineate_replica::{StoreCopy, peers::BackupStep};
-use lineate_state::level::Level;
 use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
 use tokio::{task::spawn_blocking, time::sleep};
@@ -48,12 +47,7 @@ impl ExportsHandle<'_> {
     /// Tells all nodes how far a backup of this one is. They keep what the next backup needs to be restored to every time after this
     /// one. Failures are only logged, because the backup is good in any case.
     pub async fn announce_backup(self, step: BackupStep) {
-        let replica = &self.node.inner.replica;
-        // An earlier release would not remove what is kept when something is erased.
-        if replica.meta().level() < Level::WITHDRAWALS {
-            return;
-        }
-        tokio::join!(self.note_backup(step), replica.announce_backup(step));
+        tokio::join!(self.note_backup(step), self.node.inner.replica.announce_backup(step));
     }
 
     /// The part of [`Self::announce_backup`] that each node does.
@@ -88,7 +82,7 @@ impl ExportsHandle<'_> {
             BackupStep::Begun if was_keeping => background.log_space.prepare_for_backup(replica).await,
             BackupStep::Begun => Ok(()),
             BackupStep::Finished { end, previous_end, .. } => {
-                background.log_space.release_for_target(replica, previous_end, end).await
+                background.log_space.release_backed_up(replica, previous_end, end).await
             }
         }
     }

@@ -8,11 +8,9 @@ use lineate_state::{
     LoadId,
     catalog::watches::holds_rows_of,
     command::{Command, Reply},
-    level::Level,
 };
 use lineate_types::{
-    FileOptions, Fingerprint, Hash, Name, Past, Principal, Requester, SessionId, VersionedName,
-    ViewDefinition,
+    Fingerprint, Hash, Name, Past, Principal, Requester, SessionId, VersionedName, ViewDefinition,
 };
 
 use crate::{
@@ -79,36 +77,26 @@ impl<'a> WritesHandle<'a> {
         &self.node.inner.notices
     }
 
-    /// Checks options, and makes sure that all nodes know them. One of an earlier release would ignore them if it became the leader.
-    ///
-    /// # Errors
-    /// An option is invalid, some nodes run an earlier release or do not answer, or this node does not lead.
-    pub async fn check_file_options(self, options: &FileOptions) -> Result<()> {
-        lineate_intake::check_file_options(options)?;
-        let level = if options.needs_level_10() { Level::SOURCES } else { Level::FILES };
-        self.node.inner.replica.require_level(level).await
-    }
-
     /// Checks that a push or a load into a view can do what its request says about earlier labels.
     ///
     /// # Errors
-    /// The view cannot keep the past, or some nodes run an earlier release, which would ignore the request.
-    pub async fn check_past(self, view: &ViewDefinition, past: Past) -> Result<()> {
+    /// The view cannot keep the past.
+    pub fn check_past(self, view: &ViewDefinition, past: Past) -> Result<()> {
         if past == Past::Keep && view.created_time.is_none() {
             return Err(Error::Invalid(format!(
                 "nothing was written: {view} cannot keep the past, since it has no created time that could say from when a \
                  correction counts; give the view one, such as `created_time: known_at`, or leave out `past`"
             )));
         }
-        self.node.inner.replica.require_level(Level::KEPT_PAST).await
+        Ok(())
     }
 
     /// Like [`Self::check_past`], for the request of a load.
-    async fn check_past_of_load(self, request: &LoadWithOptions) -> Result<()> {
+    fn check_past_of_load(self, request: &LoadWithOptions) -> Result<()> {
         let Some(past) = request.past else { return Ok(()) };
         let receivers = write::receivers(&self.node.inner.replica, request.project.as_ref(), &request.view)?;
         match receivers.first() {
-            Some(named) => self.check_past(&named.view, past).await,
+            Some(named) => self.check_past(&named.view, past),
             None => Ok(()),
         }
     }
@@ -141,14 +129,7 @@ impl<'a> WritesHandle<'a> {
         progress: OnProgress,
     ) -> Result<LoadReport> {
         let request = request.into();
-        self.check_past_of_load(&request).await?;
-        if request.once.is_some() {
-            // An earlier release would ignore the name if it became the leader.
-            self.node.inner.replica.require_level(Level::SOURCES).await?;
-        }
-        if replaced.is_some() {
-            self.node.inner.replica.require_level(Level::WITHDRAWALS).await?;
-        }
+        self.check_past_of_load(&request)?;
         let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();
         let progress =
             self.node.tasks().list_work("load", project, request.view.to_string()).following(progress);
@@ -182,7 +163,6 @@ impl<'a> WritesHandle<'a> {
         may_withdraw: bool,
         progress: OnProgress,
     ) -> Result<Option<LoadReport>> {
-        self.node.inner.replica.require_level(Level::KEPT_PAST).await?;
         let (node, progress) = (self.node.clone(), self.listed("load", &request, progress));
         let load = |cancellation: Cancellation| async move {
             let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
@@ -233,7 +213,7 @@ impl<'a> WritesHandle<'a> {
         progress: OnProgress,
     ) -> Result<Vec<PlannedLoad>> {
         let replaced = all.map(Replaced::All);
-        self.check_past_of_load(&request).await?;
+        self.check_past_of_load(&request)?;
         let progress = self.listed("plan", &request, progress);
         let (node, requester) = (self.node.clone(), Requester::from(principal));
         let plan = |cancellation: Cancellation| async move {
@@ -288,7 +268,7 @@ impl<'a> WritesHandle<'a> {
     /// Withdraws rows, and returns the record of that.
     ///
     /// # Errors
-    /// They do not exist or are withdrawn already, or a node runs an earlier release.
+    /// They do not exist or are withdrawn already.
     pub async fn withdraw(self, principal: &Principal, request: &WithdrawRequest) -> Result<Hash> {
         write::withdraw(&self.node.inner.replica, principal, request).await
     }
@@ -380,22 +360,20 @@ impl<'a> WritesHandle<'a> {
     /// Returns the session that a principal has under a key, and its epoch. Opens one if there is none.
     ///
     /// # Errors
-    /// Some nodes run an earlier release, or this node does not lead.
+    /// This node does not lead.
     pub async fn keyed_session(self, principal: &Principal, key: Fingerprint) -> Result<(SessionId, u32)> {
-        self.node.inner.replica.require_level(Level::KEYED_SESSIONS).await?;
         self.open(principal, Command::OpenKeyedSession(key)).await
     }
 
     /// Like [`Self::keyed_session`], for a request with predictions. These sessions evict no others.
     ///
     /// # Errors
-    /// Some nodes run an earlier release, or this node does not lead.
+    /// This node does not lead.
     pub async fn predictions_session(
         self,
         principal: &Principal,
         key: Fingerprint,
     ) -> Result<(SessionId, u32)> {
-        self.node.inner.replica.require_level(Level::MIXED_NUMBERS).await?;
         self.keyed_session(principal, lineate_state::sessions::Sessions::key_of_predictions(key)).await
     }
 
@@ -428,6 +406,7 @@ impl<'a> WritesHandle<'a> {
         )
     }
 
+    /// Returns a pusher that writes to exactly these versions of a view.
     pub fn pusher_of(self, principal: &Principal, receivers: Vec<Receiver>) -> Pusher {
         let Inner { replica, fair_queue, pauses, .. } = self.node.inner.as_ref();
         let (fair_queue, reading) = (fair_queue.clone(), Reading::default());

@@ -32,7 +32,7 @@ impl AccessHandle<'_> {
     /// Grants an additional role of any kind to a caller, which can be a user or group of an identity provider.
     ///
     /// # Errors
-    /// Returns the errors of [`Self::grant_access`], or an error if a node runs a release that does not know such a role or caller.
+    /// Returns the errors of [`Self::grant_access`].
     pub async fn grant_role(self, requester: Requester, caller: Principal, grant: RoleGrant) -> Result<()> {
         self.node
             .change(
@@ -44,7 +44,7 @@ impl AccessHandle<'_> {
     /// Governs a project and keeps its reads for some time. `None` ends that.
     ///
     /// # Errors
-    /// Returns an error if the time is out of range, if there is nothing to end, or if a node runs a release that cannot do this.
+    /// Returns an error if the time is out of range, or if there is nothing to end.
     pub async fn govern(self, requester: Requester, project: Name, keep_us: Option<i64>) -> Result<()> {
         self.node
             .change(
@@ -56,7 +56,7 @@ impl AccessHandle<'_> {
     /// Shares features with another project.
     ///
     /// # Errors
-    /// Returns an error if they do not exist, or if a node runs a release that cannot do this.
+    /// Returns an error if they do not exist.
     pub async fn share(self, requester: Requester, change: ShareChange) -> Result<()> {
         let change = AccessChange::Share(change);
         self.node
@@ -67,7 +67,7 @@ impl AccessHandle<'_> {
     /// Revokes shared features.
     ///
     /// # Errors
-    /// Returns an error if they are not shared, or if a node runs a release that cannot do this.
+    /// Returns an error if they are not shared.
     pub async fn unshare(self, requester: Requester, change: ShareChange) -> Result<()> {
         let change = AccessChange::Unshare(change);
         self.node
@@ -89,7 +89,7 @@ impl AccessHandle<'_> {
     /// Revokes the role of a caller for one project.
     ///
     /// # Errors
-    /// Returns an error if it has none, or if a node runs a release that cannot do this.
+    /// Returns an error if it has none.
     pub async fn revoke_role(self, requester: Requester, caller: Principal, project: Name) -> Result<()> {
         self.node
             .change(|node| async move {

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use lineate_replica::read::ServicePlan;
-use lineate_state::{
-    catalog::{ExpressionEngine, Revising, authored, watches::Watch},
-    level::Level,
-};
+use lineate_state::catalog::{ExpressionEngine, Revising, authored};
 use lineate_types::{Name, NodeKind, NodeRef, Requester, Revision, VersionedName};
 
 use crate::{
@@ -86,59 +83,11 @@ impl DefinitionsHandle<'_> {
     /// and an upgrade is refused.
     pub async fn revising(self, upgrade: bool) -> Result<Revising> {
         let replica = &self.node.inner.replica;
-        match replica.require_level(Level::FEEDS).await {
-            Err(Error::State(lineate_state::Error::Conflict(_))) => {}
-            required => required?,
-        }
         match replica.require_level(Revising::level_of(Revision::LATEST)).await {
             Err(Error::State(lineate_state::Error::Conflict(_))) if !upgrade => {}
             required => required?,
         }
         Ok(Revising::at(replica.meta().level(), upgrade))
-    }
-
-    /// The expressions and queries that a file adds or changes, each as a statement. Empty from level 18 on, which has all SQL.
-    pub async fn sql_to_check(self, file: &authored::Definitions, revising: Revising) -> Result<Vec<String>> {
-        if self.node.inner.replica.meta().level() >= Level::KEPT_PAST {
-            return Ok(Vec::new());
-        }
-        let catalog = self.node.inner.replica.meta().catalog().clone();
-        let (file, engine) = (file.clone(), meta::Engine(self.node.inner.replica.expressions));
-        let planning = move || catalog.plan_revising(&file, &engine, revising);
-        let resolved = tokio::task::spawn_blocking(planning).await??.resolved;
-        let select = |expression: &str| format!("SELECT {expression}");
-        let mut statements: Vec<String> = Vec::new();
-        for view in &resolved.views {
-            statements.extend(view.derived().map(|derived| derived.sql.clone()));
-            for aggregate in view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features) {
-                statements.extend(aggregate.expressions().map(|it| select(&it.text)));
-            }
-        }
-        for service in &resolved.services {
-            statements.extend(service.on_demand_features().iter().map(|feature| select(&feature.expression)));
-        }
-        for change in resolved.watches.iter().flatten() {
-            match &change.watch {
-                Some(Watch::View(view)) => {
-                    statements.extend(view.rules.iter().map(|rule| select(&rule.check)))
-                }
-                Some(Watch::Check(check)) => statements.push(check.fails.clone()),
-                Some(Watch::Monitor(monitor)) => statements.extend(monitor.labels.clone()),
-                _ => {}
-            }
-        }
-        Ok(statements)
-    }
-
-    /// Makes sure that all nodes can read some statements. One of an earlier release would store them, but fail to compute them.
-    pub async fn require_sql(
-        self,
-        statements: Vec<String>,
-        level_needed: impl Fn(&str) -> Level + Send + 'static,
-    ) -> Result<()> {
-        let parsing = move || statements.iter().map(|statement| level_needed(statement.as_str())).max();
-        let needed = tokio::task::spawn_blocking(parsing).await?;
-        self.node.inner.replica.require_level(needed.unwrap_or(Level::FIRST)).await
     }
 
     /// What reviews the expressions of definitions.

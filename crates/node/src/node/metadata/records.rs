@@ -4,7 +4,6 @@
 use lineate_replica::ErasedKeys;
 use lineate_state::{
     command::{Command, Reply, SigningKeyDraft},
-    level::Level,
     meta::DatasetState,
 };
 use lineate_storage::blob::Lease;
@@ -33,34 +32,6 @@ impl RecordsHandle<'_> {
     /// Returns an error if it does not exist. The message suggests the nearest name.
     pub fn dataset(self, project: &Name, wanted: &VersionedName) -> Result<DatasetState> {
         meta::dataset(&self.node.inner.replica, project, wanted)
-    }
-
-    /// Makes sure that all nodes can read the record of a training set that is split.
-    ///
-    /// # Errors
-    /// Some nodes run an earlier release or do not answer, or this node does not lead.
-    pub async fn require_splits(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::WITHDRAWALS).await
-    }
-
-    /// Checks that all nodes can repeat a split with a gap.
-    pub async fn require_split_gaps(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::SKEW).await
-    }
-
-    /// Checks that all nodes can record the part and the groups of an evaluation.
-    pub async fn require_evaluation_options(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
-    }
-
-    /// Checks that all nodes can record targets.
-    pub async fn require_targets(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::RANKING_FEATURES).await
-    }
-
-    /// Checks that all nodes can record a training set in parts.
-    pub async fn require_parts(self) -> Result<()> {
-        self.node.inner.replica.require_level(Level::PARTS).await
     }
 
     /// Returns a key for one purpose that only the nodes of this store know. Blocks.
@@ -199,7 +170,7 @@ impl RecordsHandle<'_> {
     /// Stores `texts` as erasable texts, and proposes the command about checks or evaluations that `command` builds from their commitments.
     ///
     /// # Errors
-    /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
+    /// The command is rejected, or its outcome is unknown.
     pub async fn of_watch(
         self,
         requester: &Requester,
@@ -207,7 +178,6 @@ impl RecordsHandle<'_> {
         command: impl FnOnce(&[Hash]) -> Command,
     ) -> Result<Reply> {
         let replica = &self.node.inner.replica;
-        replica.require_level(Level::WATCHES).await?;
         let texts = replica.commands.store_texts(&requester.principal, texts).await?;
         let command = command(texts.commitments());
         Ok(replica.commands.propose_with_texts(texts, requester.position, command).await?.reply)
@@ -216,33 +186,31 @@ impl RecordsHandle<'_> {
     /// Records the salted hash of the explanation of a prediction of a model version. Returns the id of the record.
     ///
     /// # Errors
-    /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
+    /// The command is rejected, or its outcome is unknown.
     pub async fn record_explanation(self, principal: &Principal, model: Hash, hash: Hash) -> Result<Hash> {
         let command = move |hash: Hash| Command::RecordExplanation { model, hash };
-        self.record_text(principal, Level::GOVERNANCE, hash.to_string(), command).await
+        self.record_text(principal, hash.to_string(), command).await
     }
 
     /// Records a text that names the replacements of a load. Returns the id of the record.
     ///
     /// # Errors
-    /// A node runs an earlier release, the command is rejected, or its outcome is unknown.
+    /// The command is rejected, or its outcome is unknown.
     pub async fn record_replacement(self, principal: &Principal, load: Hash, text: String) -> Result<Hash> {
         let command = move |note: Hash| Command::RecordReplacement { load, note };
-        self.record_text(principal, Level::SHARES, text, command).await
+        self.record_text(principal, text, command).await
     }
 
     /// `command` gets the commitment to the text.
     async fn record_text(
         self,
         principal: &Principal,
-        level: Level,
         text: String,
         command: impl FnOnce(Hash) -> Command + Send + 'static,
     ) -> Result<Hash> {
         let principal = principal.clone();
         let record = move |node: Node| async move {
             let replica = &node.inner.replica;
-            replica.require_level(level).await?;
             let texts = replica.commands.store_texts(&principal, &[text.as_bytes()]).await?;
             let [hash] = *texts.commitments() else {
                 return Err(crate::Error::Internal("a text has no commitment".into()));
@@ -291,7 +259,7 @@ impl RecordsHandle<'_> {
     /// Records that a principal approves a model version for an alias. `groups` are the agents of its groups.
     ///
     /// # Errors
-    /// The version does not exist, or a node runs an earlier release.
+    /// The version does not exist.
     pub async fn approve_for(
         self,
         requester: Requester,

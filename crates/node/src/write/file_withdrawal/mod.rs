@@ -15,7 +15,6 @@ use lineate_state::{
     LoadId, Refusal,
     catalog::watches::holds_rows_of,
     command::{Command, WithdrawnRows},
-    level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
@@ -94,7 +93,6 @@ impl FileWithdrawal {
     /// # Errors
     /// The load has no such file, its other rows cannot keep their rank, or the disk is full. Then nothing is committed.
     pub(crate) async fn run(self) -> Result<WithdrawnFile> {
-        self.replica.require_level(Level::WITHDRAWALS).await?;
         for _ in 0..ATTEMPTS {
             let snapshot = self.replica.commands.read().await?;
             let (replica, request) = (self.replica.clone(), self.request.clone());

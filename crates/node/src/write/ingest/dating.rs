@@ -19,7 +19,7 @@ use crate::{
     api::Progress,
     write::{
         backfills::replaced,
-        past::{keeping, notices_of_edits, sender_of_load},
+        past::{notices_of_edits, sender_of_load},
     },
 };
 
@@ -159,10 +159,8 @@ impl Loading<'_> {
                     sender => Some(sender),
                 }
             }
-            LoadRoute::WatchedFiles => Some(keeping(&meta, view, Sender::File)),
-            LoadRoute::Table => {
-                Some(keeping(&meta, view, Sender::Writer)).filter(|sender| *sender != Sender::Repair)
-            }
+            LoadRoute::WatchedFiles => Some(Sender::File),
+            LoadRoute::Table => Some(Sender::Writer),
             LoadRoute::Comparison => meta.catalog().has_unique_ids(view).then_some(Sender::Copy),
             LoadRoute::Copies => None,
         }

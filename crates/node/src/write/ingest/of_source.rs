@@ -105,15 +105,19 @@ impl ComparedFile {
 pub struct SourceLoad {
     /// The versions that get the rows.
     pub receivers: Vec<Receiver>,
+    /// What they get.
     pub rows: SourceRows,
     /// The files of a mirror from which the rows come.
     pub compared: Vec<ComparedFile>,
     /// The view for rejected messages, and a file with its new rows.
     pub rejected: Option<(ViewDefinition, SourceFile)>,
+    /// The position that is committed with the rows.
     pub step: SourceStep,
+    /// The principal that the load is recorded for.
     pub requester: Requester,
 }
 
+/// The rows of a load that a source makes.
 #[derive(Clone)]
 pub enum SourceRows {
     /// Files that all versions read.
@@ -252,9 +256,6 @@ fn with_seen_fields(
     files: &[SourceFile],
     notices: &[Notice],
 ) -> SourceStep {
-    if replica.meta().level() < lineate_state::level::Level::FEEDS {
-        return step;
-    }
     let stored = replica.meta().source(&view.project, &view.name).and_then(|source| source.fields.clone());
     let mut seen = stored.unwrap_or_default();
     let names = files.iter().map(|file| file.name.as_str());

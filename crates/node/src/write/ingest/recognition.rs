@@ -10,7 +10,7 @@ use std::{
 use lineate_intake::{Intake, Notice, NoticeKind, RowOrder};
 use lineate_ledger::Record;
 use lineate_replica::{Cancellation, Replica};
-use lineate_state::{LoadId, level::Level};
+use lineate_state::LoadId;
 use lineate_types::{EventIdentity, Hash, Name, ViewDefinition};
 
 use super::{
@@ -97,9 +97,6 @@ impl Recognition {
     fn unpack(&self, files: &mut [Source]) -> Result<()> {
         let meets_copies = {
             let (meta, view) = (self.replica.meta(), &self.view);
-            if meta.level() < Level::RANKING_FEATURES {
-                return Ok(());
-            }
             let counts_twice = |receiver: &Receiver| !replaces_its_rows(meta.catalog(), &receiver.view);
             self.receivers.iter().any(counts_twice) || meta.source(&view.project, &view.name).is_some()
         };
@@ -132,7 +129,7 @@ impl Recognition {
 
     fn identify(&self, files: &mut [Source]) -> Result<Vec<Notice>> {
         // The report of a retried request finds the skipped ones of several files by their bytes.
-        let may_be_table = files.len() == 1 && self.replica.meta().level() >= Level::REVISIONS;
+        let may_be_table = files.len() == 1;
         let would_count_twice = !replaces_its_rows(self.replica.meta().catalog(), &self.view);
         let mut by_content: BTreeMap<Hash, Vec<&mut Source>> = BTreeMap::new();
         for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {

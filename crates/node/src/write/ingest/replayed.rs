@@ -14,6 +14,7 @@ use crate::{
     write::{CopyGuard, Receiver, RecentNotices, Replaced, WithdrawRequest},
 };
 
+/// A load with the rows that the replay of a source has repaired.
 pub struct ReplayLoad {
     /// The newest version of its history, with the names that its columns have in the file.
     pub view: ViewDefinition,
@@ -25,6 +26,7 @@ pub struct ReplayLoad {
     pub rewritten: Option<(TimestampUs, TimestampUs)>,
     /// The erasures from before the source was read.
     pub erased: ErasedKeys,
+    /// The caller that asked for the replay.
     pub requester: Requester,
 }
 
@@ -69,8 +71,8 @@ impl ReplayLoad {
         let written = loading.write(&receiver, &sources, &mut stopped).await?.pop();
         let written = written.ok_or_else(|| Error::Internal("a replay has written no rows".into()))?;
         cancellation.check()?;
-        let (load, commit_time, _) = loading.commit_copies(guard, written, None, up_to).await?;
-        guard.finish(commit_time).await?;
+        let (load, ..) = loading.commit_copies(guard, written, None, up_to).await?;
+        guard.finish();
         Ok(load)
     }
 }

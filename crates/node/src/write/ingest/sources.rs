@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use lineate_intake::{ForeignFile, Intake, Reading};
 use lineate_replica::Replica;
-use lineate_state::{command::SourceDraft, level::Level};
+use lineate_state::command::SourceDraft;
 use lineate_types::{FileOptions, Hash, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
@@ -34,7 +34,7 @@ pub(super) struct Source {
     pub(super) content: Hash,
     /// What loads know it by: its content, and the values in its path if the view takes any. Recognising it can change that.
     pub(super) identity: Hash,
-    /// The hash of the name of its load and of its position there. Before level 11, this is also its identity.
+    /// The hash of the name of its load and of its position there. In loads from before level 11, this is also its identity.
     pub(super) load_name: Option<Hash>,
     /// Whether it is loaded even if the view has it, because it has overwritten another file of a source.
     pub(super) is_again: bool,
@@ -63,7 +63,7 @@ impl Sources {
     /// Checks the files of a request for a view. `taken` has the upload of each.
     ///
     /// # Errors
-    /// There are none or too many, an upload is gone, a format is unknown, or values are in paths and a node runs an earlier release.
+    /// There are none or too many, an upload is gone, or a format is unknown.
     pub(super) async fn of(
         replica: &Replica,
         request: &LoadWithOptions,
@@ -91,17 +91,10 @@ impl Sources {
         let files: Result<Arc<[Source]>> = opening.await?;
         let mut files = files?;
         if let Some(name) = &request.once {
-            let stores_names = replica.meta().level() >= Level::RANKING_FEATURES;
             for (position, file) in (0_u64..).zip(Arc::make_mut(&mut files)) {
                 let hash = Hash::in_domain(ONCE_DOMAIN, &[&position.to_le_bytes(), name.as_bytes()].concat());
                 file.load_name = Some(hash);
-                if !stores_names {
-                    file.identity = hash;
-                }
             }
-        }
-        if files.iter().any(|file| file.identity != file.hash()) {
-            replica.require_level(Level::FILES).await?;
         }
         Ok(Self {
             files,

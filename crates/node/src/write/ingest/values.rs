@@ -24,7 +24,6 @@ use lineate_segment::{
 use lineate_state::{
     LoadId, Refusal,
     command::{CopiedRows, FilledFrom, Load, Reply},
-    level::Level,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
@@ -77,11 +76,6 @@ impl ValueFill {
         let taken = request.files.iter().map(|file| uploads.take(file.upload)).collect();
         let newest = {
             let meta = replica.meta();
-            if meta.level() < Level::WITHDRAWALS {
-                return Err(conflict(
-                    "values can be filled when all nodes run this release; upgrade the others",
-                ));
-            }
             let named =
                 meta.catalog().view(&meta.catalog().project(request.project.as_ref())?, &request.view)?;
             let newest = meta.catalog().views().filter(|view| view.history == named.history).last();
@@ -173,9 +167,8 @@ impl ValueFill {
             copies,
             rows,
         };
-        let load @ (_, commit_time, _) = loading.commit_copies(guard, written, held, up_to).await?;
-        filled.load = Some(load);
-        filled.notices.extend(guard.finish(commit_time).await?);
+        filled.load = Some(loading.commit_copies(guard, written, held, up_to).await?);
+        guard.finish();
         Ok(filled)
     }
 

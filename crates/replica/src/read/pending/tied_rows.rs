@@ -11,7 +11,7 @@ use lineate_types::{BucketRange, TimestampUs, ViewDefinition, limits};
 use super::{open, overlapping};
 use crate::{
     Result,
-    read::{HistoryRuns, RowRange, ViewRows},
+    read::{RowRange, ViewRows},
     replica::Replica,
 };
 
@@ -33,24 +33,7 @@ impl TiedRows<'_> {
     /// # Errors
     /// A segment is missing or damaged.
     pub fn with_pending(&self, replica: &Replica, copies: &[SegmentInfo]) -> Result<u64> {
-        self.count(replica, |buckets| open(replica, &overlapping(copies, buckets), self.next_commit()))
-    }
-
-    /// Counts those that tie with a row that the view got one microsecond after [`Self::up_to`]. Blocks.
-    ///
-    /// # Errors
-    /// A segment is missing or damaged.
-    pub fn with_next_commit(&self, replica: &Replica) -> Result<u64> {
-        let copies = self.committed(replica, self.up_to, self.next_commit())?;
-        self.count(replica, |buckets| Ok(copies.runs_in(buckets)))
-    }
-
-    fn count(
-        &self,
-        replica: &Replica,
-        copies_in: impl Fn(&Range<u16>) -> Result<HistoryRuns>,
-    ) -> Result<u64> {
-        let (written, mut tied) = (self.committed(replica, self.after, self.up_to)?, 0);
+        let (written, mut tied) = (self.written(replica)?, 0);
         for buckets in BucketRange::all().map(|range| range.buckets()) {
             let mut runs = Vec::new();
             for run in written.runs_in(&buckets) {
@@ -67,12 +50,12 @@ impl TiedRows<'_> {
             if keys.is_empty() {
                 continue;
             }
-            let mut copies = Vec::new();
-            for run in copies_in(&buckets)? {
-                copies.push(run.keys_for(&keys, WantedTimes::All)?);
+            let mut copy_keys = Vec::new();
+            for run in open(replica, &overlapping(copies, &buckets), self.next_commit())? {
+                copy_keys.push(run.keys_for(&keys, WantedTimes::All)?);
             }
             let commit = self.next_commit().0;
-            for run in &copies {
+            for run in &copy_keys {
                 self.visit(run, &buckets, commit..commit + 1, |row| {
                     tied += unmatched.remove(&row).unwrap_or(0)
                 });
@@ -102,8 +85,8 @@ impl TiedRows<'_> {
         TimestampUs(self.up_to.0 + 1)
     }
 
-    fn committed(&self, replica: &Replica, after: TimestampUs, up_to: TimestampUs) -> Result<ViewRows> {
-        let range = RowRange { after, up_to, buckets: 0..limits::BUCKETS };
+    fn written(&self, replica: &Replica) -> Result<ViewRows> {
+        let range = RowRange { after: self.after, up_to: self.up_to, buckets: 0..limits::BUCKETS };
         ViewRows::open_range(replica, Arc::new(self.view.clone()), &range)
     }
 }

@@ -18,7 +18,6 @@ use lineate_segment::{
 };
 use lineate_state::{
     catalog::Catalog,
-    level::Level,
     rows::{ErasedKey, ExclusionState, KeyTags, RowErasure, RowErasures},
 };
 use lineate_types::{EventIdentity, Hash, Name, TimestampUs, ViewDefinition};
@@ -81,7 +80,7 @@ impl Replica {
             other.history == view.history && other.identity.is_some() && other.identity != view.identity
         };
         let meta = self.meta();
-        can_change && meta.level() >= Level::SKEW && !meta.catalog().views().any(disagrees)
+        can_change && !meta.catalog().views().any(disagrees)
     }
 
     /// Until this process ends, also finds rows by the second keys of the store from which this one is being restored.

@@ -125,7 +125,7 @@ pub(super) fn planned(app: &App, rows: &WithdrawnRows) -> Result<Withdrawal> {
 /// Withdraws rows, unless that is only planned or was done before, and reports it.
 ///
 /// # Errors
-/// There are no such rows, or a node runs an earlier release.
+/// There are no such rows.
 pub(super) async fn carry_out(
     app: &App,
     wanted: &WithdrawRequest,

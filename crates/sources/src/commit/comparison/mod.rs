@@ -21,10 +21,7 @@ use lineate_node::{
 };
 use lineate_replica::read::{WantedRows, WantedVersions};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
-use lineate_state::{
-    catalog::sources::{Origin, is_timed_by_source, name_in_data},
-    level::Level,
-};
+use lineate_state::catalog::sources::{Origin, is_timed_by_source, name_in_data};
 use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio_util::sync::CancellationToken;
 
@@ -81,13 +78,13 @@ impl SourceWriter<'_> {
     }
 
     /// Counts the keys or events that the view has now, for a cursor that does not compare them. `None` if the definition says what becomes
-    /// of deleted rows, or cannot say so.
+    /// of deleted rows.
     ///
     /// # Errors
     /// A segment is damaged, or this node does not lead.
     pub(crate) async fn count_view_rows(&self) -> Result<Option<u64>> {
         let source = &self.stored.source;
-        if source.compare.is_some() || source.changes.is_some() || self.level() < Level::FEEDS {
+        if source.compare.is_some() || source.changes.is_some() {
             return Ok(None);
         }
         let view = Arc::new(self.targets.newest.clone());

@@ -5,12 +5,10 @@ use std::{collections::BTreeMap, ops::Range, sync::OnceLock};
 use lineate_ledger::Record;
 use lineate_node::{Error, Result};
 use lineate_replica::Replica;
+use lineate_state::meta::LedgerState;
 use lineate_types::{Hash, HistoryId};
 
 use super::digests::RowDigest;
-
-/// In format 2, the ordinals of a load begin here. Rows with its commit time and lower ones were pushed.
-const FIRST_LOADED_ORDINAL: u64 = 1 << 62;
 
 /// The rows of the files whose names match some patterns. The default has none.
 #[derive(Default)]
@@ -43,7 +41,8 @@ impl OwnRows {
         for history in histories {
             for (_, load) in meta.loads_of(history).filter(|(_, load)| load.filled_from.is_none()) {
                 let is_of_format_2 = Some(load.commit_time) <= meta.ledger().upgraded_until();
-                let first_ordinal = if is_of_format_2 { FIRST_LOADED_ORDINAL } else { 0 };
+                let first_ordinal =
+                    if is_of_format_2 { LedgerState::FIRST_LOADED_ORDINAL.cast_unsigned() } else { 0 };
                 let files = LoadOfFiles { record: load.record, first_ordinal, own_ordinals: OnceLock::new() };
                 own.loads.insert((history, load.commit_time.0), files);
             }
@@ -106,10 +105,11 @@ mod tests {
     #[test]
     fn a_row_pushed_with_a_load_of_format_2_is_of_no_file() {
         let ranges = [0..1, 1..1, 2..4];
-        for first in [0, FIRST_LOADED_ORDINAL] {
+        let of_format_2 = LedgerState::FIRST_LOADED_ORDINAL.cast_unsigned();
+        for first in [0, of_format_2] {
             let own: Vec<u64> = (0..5).filter(|row| is_among(&ranges, first, first + row)).collect();
             assert_eq!(own, [0, 2, 3]);
         }
-        assert!(!is_among(&ranges, FIRST_LOADED_ORDINAL, 0));
+        assert!(!is_among(&ranges, of_format_2, 0));
     }
 }

@@ -64,7 +64,6 @@ pub(super) fn changed_rejections(
     let runtime = Handle::current();
     let mut spool = Spool::new(node, view)?;
     if removes && !ended.is_empty() {
-        let level = node.meta().read().level();
         let mut first = 0_i64;
         stored.read(0..limits::BUCKETS, &columns, None, &mut |rows| {
             let places = rows.column(0).as_string::<i32>();
@@ -78,7 +77,7 @@ pub(super) fn changed_rejections(
                 ));
             }
             first += rows.num_rows() as i64;
-            let removals = rejected_rows(view, &removals, level)?;
+            let removals = rejected_rows(view, &removals)?;
             runtime.block_on(spool.add(&removals))
         })?;
     }

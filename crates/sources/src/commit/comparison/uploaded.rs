@@ -13,7 +13,7 @@ use lineate_node::{
 };
 use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
-use lineate_state::{catalog::sources::is_timed_by_source, level::Level};
+use lineate_state::catalog::sources::is_timed_by_source;
 use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
@@ -82,7 +82,6 @@ pub async fn load_differences(
     progress: OnProgress,
 ) -> Result<u64> {
     let table = UploadedTable::take(node.replica(), node.writes().uploads(), request).await?;
-    node.replica().require_level(Level::FEEDS).await?;
     let (project, name) = (table.view.project.clone(), table.view.name.to_string());
     let progress = node.tasks().list_work("load", Some(project), name).following(progress);
     let stop = CancellationToken::new();

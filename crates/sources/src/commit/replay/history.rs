@@ -15,7 +15,6 @@ use lineate_replica::{Cancellation, ErasedKeys};
 use lineate_state::{
     LoadId,
     catalog::sources::{Changes, Known, Origin},
-    level::Level,
 };
 use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
@@ -75,10 +74,9 @@ struct ReplayWork {
 
 impl<'a> HistoryReplay<'a> {
     /// # Errors
-    /// A node runs an earlier release, rows are being erased, or the view has too many versions.
+    /// Rows are being erased, or the view has too many versions.
     pub(crate) async fn new(writer: SourceWriter<'a>, options: ReplayOptions) -> Result<Self> {
         let node = writer.node;
-        node.replica().require_level(Level::FEEDS).await?;
         let erased = node.replica().erased_keys().await?;
         let began = node.time().now();
         let newest = writer.targets.newest.clone();

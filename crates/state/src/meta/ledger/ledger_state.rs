@@ -136,6 +136,10 @@ impl LedgerState {
         self.upgraded_until = self.upgraded_until.max(self.entry(record).map(|entry| entry.commit_time));
     }
 
+    /// The ordinal of the first row of a load up to [`Self::upgraded_until`]. In format 2, pushed rows could have the commit time of a
+    /// load, and their ordinals began at 0.
+    pub const FIRST_LOADED_ORDINAL: i64 = 1 << 62;
+
     /// The commit time of the last record that was converted from format 2. `None` if there is none.
     pub fn upgraded_until(&self) -> Option<TimestampUs> {
         self.upgraded_until

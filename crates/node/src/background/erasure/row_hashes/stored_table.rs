@@ -12,12 +12,9 @@ use lineate_ledger::{
 };
 use lineate_replica::{Cancellation, Replica, system};
 use lineate_segment::segment::SegmentInfo;
-use lineate_state::{
-    command::{
-        Command, HistoryErasure, OldHashesErasure, RemoveOldRows, RewrittenBlob, RowErasureStep, RowTable,
-        RowTableChange,
-    },
-    level::Level,
+use lineate_state::command::{
+    Command, HistoryErasure, OldHashesErasure, RemoveOldRows, RewrittenBlob, RowErasureStep, RowTable,
+    RowTableChange,
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, TimestampUs};
@@ -86,11 +83,9 @@ impl OpenedRowTable {
 }
 
 impl RowHashes {
-    /// Whether the store can have row tables, and a history has records. Copies of events and logs of reads have none.
+    /// Whether a history has records, which a row table can list. Copies of events and logs of reads have none.
     pub(in crate::background) fn may_have_table(&self, history: HistoryId) -> bool {
-        let meta = self.replica.meta();
-        meta.level() >= Level::AGEING
-            && meta.catalog().views().any(|view| view.history == history && view.copy().is_none())
+        self.replica.meta().catalog().views().any(|view| view.history == history && view.copy().is_none())
     }
 
     /// Whether new hashes for some loads and seals go into a row table. Records of their own say more, but only a few are affordable.
