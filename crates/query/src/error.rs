@@ -112,6 +112,11 @@ impl From<DataFusionError> for Error {
                 None => (ErrorKind::Invalid, cause.to_string()),
             },
             DataFusionError::SQL(cause, _) => (ErrorKind::Invalid, cause.to_string()),
+            DataFusionError::Plan(why) if why.contains(NO_SIGNATURE) && !why.contains(NO_MATCH) => {
+                let function = why.split(NO_SIGNATURE).next().unwrap_or_default();
+                let advice = "cast them, as in `CAST(doc ->> 'a' AS DOUBLE)`";
+                (ErrorKind::Invalid, format!("{function} takes no arguments of these types; {advice}"))
+            }
             DataFusionError::Plan(why) => (ErrorKind::Invalid, of_plan(&as_written(without_coercion(why)))),
             DataFusionError::Execution(why) if why.starts_with("get_field function requires all") => {
                 (ErrorKind::Invalid, COMPUTED_KEY.to_owned())
@@ -120,11 +125,6 @@ impl From<DataFusionError> for Error {
                 (ErrorKind::Invalid, FIELD_OF_TEXT.to_owned())
             }
             DataFusionError::Execution(why) => (ErrorKind::Invalid, without_coercion(why).to_owned()),
-            DataFusionError::Internal(why) if why.contains(NO_SIGNATURE) => {
-                let function = why.split(NO_SIGNATURE).next().unwrap_or_default();
-                let advice = "cast them, as in `CAST(doc ->> 'a' AS DOUBLE)`";
-                (ErrorKind::Invalid, format!("{function} takes no arguments of these types; {advice}"))
-            }
             DataFusionError::Internal(why) if why.starts_with("No functions registered") => {
                 (ErrorKind::Invalid, OVER_IN_EXPRESSION.to_owned())
             }
@@ -144,8 +144,11 @@ impl From<DataFusionError> for Error {
     }
 }
 
-/// The engine takes arguments that fit none of several signatures for a bug of its own. This follows the function in its message.
+/// Follows the function in the message about arguments that fit none of its signatures.
 const NO_SIGNATURE: &str = " failed to match any signature";
+
+/// Begins the part of that message which lists the signatures. Only some messages have it.
+const NO_MATCH: &str = "No function matches";
 
 /// The error for `lag(x) OVER (…)` in a feature or a rule, whose engine has no functions over several rows.
 const OVER_IN_EXPRESSION: &str = "an expression sees one row, so it cannot have `OVER`; for earlier events, use an aggregate such as \
@@ -160,7 +163,14 @@ const FIELD_OF_TEXT: &str =
     "only maps and structs have fields like this; for a field of JSON, write `doc ->> 'a'`";
 
 /// Parts of the planner's messages, and what to write instead.
-const ADVICE: [(&[&str], &str); 9] = [
+const ADVICE: [(&[&str], &str); 10] = [
+    (
+        &[
+            "Window function calls are not allowed in WHERE",
+            "Window function calls are not allowed in HAVING",
+        ],
+        "For a condition on a window function, write `QUALIFY`, or select it in a subquery.",
+    ),
     (
         &["arithmetic expression Timestamp(", "arithmetic expression Date32"],
         "Write a length as `INTERVAL '1 day'`, and a time as `TIMESTAMP '2024-01-01'` or `CAST(text AS TIMESTAMP)`.",
@@ -195,7 +205,7 @@ const ADVICE: [(&[&str], &str); 9] = [
 
 /// Describes an error of the planner. The command line only keeps the line breaks that are followed by spaces.
 fn of_plan(why: &str) -> String {
-    let no_match = why.find("No function matches").filter(|_| why.contains(NO_SIGNATURE));
+    let no_match = why.find(NO_MATCH).filter(|_| why.contains(NO_SIGNATURE));
     let message = no_match.and_then(|start| why.get(start..)).unwrap_or(why);
     let message = message.replace("\nDid you mean", " Did you mean").replace("\n\t", "\n  ");
     if let Some((_, advice)) = ADVICE.iter().find(|(signs, _)| signs.iter().any(|sign| why.contains(*sign))) {
@@ -228,12 +238,6 @@ fn without_coercion(why: &str) -> &str {
 fn of_unsupported(what: &str) -> String {
     let dump = what.strip_prefix("Physical plan does not support logical expression ");
     match dump.and_then(|dump| dump.split('(').next()) {
-        Some("WindowFunction") => {
-            "a window function in this place; write `QUALIFY`, or select it in a subquery".to_owned()
-        }
-        Some("AggregateFunction") => {
-            "an aggregate in this place; write `HAVING`, or select it in a subquery".to_owned()
-        }
         Some("ScalarSubquery" | "SetComparison") => {
             "this form of subquery in this place; write it as a join".to_owned()
         }
