@@ -205,9 +205,9 @@ impl Lists {
             lists = take(&lists, &UInt32Array::from_iter_values(rows), None)?;
         }
         let lists = lists.as_list::<i32>();
-        let first = lists.offsets().first().map_or(0, |first| *first as usize);
+        let first = lists.offsets().first() as usize;
         let offsets = OffsetBuffer::from_lengths(lists.offsets().lengths());
-        let length = offsets.last().map_or(0, |length| *length as usize);
+        let length = offsets.last() as usize;
         let nulls = lists.nulls().filter(|nulls| nulls.null_count() > 0).cloned();
         Ok(Self { elements: lists.values().slice(first, length), offsets, nulls })
     }

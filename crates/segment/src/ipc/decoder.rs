@@ -10,7 +10,7 @@ use arrow::{
     buffer::Buffer,
     datatypes::{Schema, SchemaRef},
     error::ArrowError,
-    ipc::{self, MessageHeader, convert::fb_to_schema, reader},
+    ipc::{self, MessageHeader, convert::try_fb_to_schema, reader},
 };
 use bytes::Bytes;
 use lineate_storage::catch_panic;
@@ -102,7 +102,7 @@ impl IpcDecoder {
             return Err(Error::Format("an arrow stream must not have a second schema".into()));
         }
         check::schema(schema, &self.limits)?;
-        let schema = guarded(|| Ok(fb_to_schema(schema)))?;
+        let schema = guarded(|| try_fb_to_schema(schema))?;
         self.schema = Some(Arc::new(schema));
         Ok(())
     }

@@ -138,7 +138,7 @@ impl<'a> FixedColumn<'a> {
     ) -> ParquetResult<()> {
         let chunk = self.metadata.row_group(group).column(self.leaf);
         let rows = self.metadata.row_group(group).num_rows().max(0).unsigned_abs();
-        let pages = self.metadata.offset_index().and_then(|index| index.get(group)?.get(self.leaf));
+        let pages = self.metadata.page_index().and_then(|index| index.offset_index(group, self.leaf));
         let pages: &Vec<PageLocation> =
             pages.ok_or_else(|| damaged("it has no offset index"))?.page_locations();
         let start_of = |page: usize| {

@@ -42,7 +42,7 @@ impl RowGroups for CheckedGroups<'_> {
 
     fn column_chunks(&self, leaf: usize) -> Result<Box<dyn PageIterator>> {
         let chunks = self.groups.iter().zip(self.row_groups()).map(|(number, group)| {
-            let index = self.metadata.offset_index().and_then(|index| index.get(*number)?.get(leaf));
+            let index = self.metadata.page_index().and_then(|index| index.offset_index(*number, leaf));
             let (chunk, locations) = (group.column(leaf), index.map(|index| index.page_locations().clone()));
             let pages =
                 SerializedPageReader::new(self.file.clone(), chunk, group.num_rows() as usize, locations)?;

@@ -106,20 +106,20 @@ impl ChunkReader for ReadAhead {
 /// Returns where the pages are that have some rows of some root columns: a range for each column of a row group.
 pub(super) fn pages_of(metadata: &ParquetMetaData, rows: &Range<u32>, roots: &[usize]) -> Vec<Range<u64>> {
     let schema = metadata.file_metadata().schema_descr();
-    let groups = metadata.row_groups().iter().zip(metadata.offset_index().into_iter().flatten());
     let (mut ranges, mut group_end) = (Vec::new(), 0_u64);
-    for (group, columns) in groups {
+    for (number, group) in metadata.row_groups().iter().enumerate() {
         let group_start = group_end;
         group_end += group.num_rows().max(0).unsigned_abs();
         let wanted = group_start.max(u64::from(rows.start))..group_end.min(u64::from(rows.end));
         if wanted.is_empty() {
             continue;
         }
-        for (leaf, pages) in columns.iter().enumerate() {
+        let index = metadata.page_index_for_row_group(number);
+        for leaf in 0..schema.num_columns() {
             if !roots.contains(&schema.get_column_root_idx(leaf)) {
                 continue;
             }
-            let pages = pages.page_locations();
+            let Some(pages) = index.page_locations(leaf) else { continue };
             let first_row = |page: &PageLocation| group_start + page.first_row_index.max(0).unsigned_abs();
             let first = pages.partition_point(|page| first_row(page) <= wanted.start).saturating_sub(1);
             let end = pages.partition_point(|page| first_row(page) < wanted.end);

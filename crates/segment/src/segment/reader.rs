@@ -537,12 +537,12 @@ fn check_column_bytes(before: &mut [usize], batch: &RecordBatch) -> Result<()> {
 /// Checks what readers take for granted: each row group has a number of rows, and pages for each column.
 fn check_layout(metadata: &ParquetMetaData) -> Result<(), &'static str> {
     let columns = metadata.file_metadata().schema_descr().num_columns();
-    let pages = metadata.offset_index().map(Vec::as_slice).unwrap_or_default();
-    let mut groups = metadata.row_groups().iter().zip(pages);
-    let fits = pages.len() == metadata.num_row_groups()
-        && groups.all(|(group, pages)| {
-            group.num_rows() >= 0 && group.num_columns() == columns && pages.len() == columns
-        });
+    let fits = metadata.row_groups().iter().enumerate().all(|(number, group)| {
+        let index = metadata.page_index_for_row_group(number);
+        group.num_rows() >= 0
+            && group.num_columns() == columns
+            && (0..columns).all(|leaf| index.offset_index(leaf).is_some())
+    });
     if fits { Ok(()) } else { Err("its row groups do not match its columns") }
 }
 

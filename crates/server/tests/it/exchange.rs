@@ -22,7 +22,7 @@ use crate::{
 /// Lookups of some batches of entities.
 fn messages(lookups: Vec<RecordBatch>) -> Vec<FlightData> {
     let schema = batch(0).project(&[0]).expect("a column").schema();
-    let mut messages = batches_to_flight_data(&schema, lookups).expect("encodes");
+    let mut messages = batches_to_flight_data(&schema, &lookups).expect("encodes");
     let descriptor = FlightDescriptor::new_path(vec!["service".into(), "shelf".into()]);
     messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     messages

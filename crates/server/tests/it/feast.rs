@@ -113,7 +113,7 @@ async fn a_refusal_says_what_is_wrong_in_the_form_that_feast_reads() {
 
 /// A command, and the rows that follow it.
 fn messages(command: &Value, rows: &RecordBatch) -> Vec<FlightData> {
-    let mut messages = batches_to_flight_data(&rows.schema(), vec![rows.clone()]).expect("encodes");
+    let mut messages = batches_to_flight_data(&rows.schema(), [rows]).expect("encodes");
     let descriptor = FlightDescriptor::new_cmd(command.to_string());
     messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     messages

@@ -92,7 +92,7 @@ async fn tampered_arrow_is_refused_or_read_in_a_push_and_a_lookup() {
 }
 
 fn flight(path: [&str; 2], rows: &arrow::array::RecordBatch) -> Vec<FlightData> {
-    let mut messages = batches_to_flight_data(&rows.schema(), vec![rows.clone()]).expect("encodes");
+    let mut messages = batches_to_flight_data(&rows.schema(), [rows]).expect("encodes");
     let descriptor = FlightDescriptor::new_path(path.map(str::to_owned).to_vec());
     messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     messages

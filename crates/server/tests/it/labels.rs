@@ -37,7 +37,7 @@ fn labels(rows: usize) -> RecordBatch {
 }
 
 fn messages(batches: Vec<RecordBatch>) -> Vec<FlightData> {
-    let mut messages = batches_to_flight_data(&labels(0).schema(), batches).expect("encodes");
+    let mut messages = batches_to_flight_data(&labels(0).schema(), &batches).expect("encodes");
     let descriptor = FlightDescriptor::new_path(vec!["spine".into()]);
     messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     messages

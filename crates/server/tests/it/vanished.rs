@@ -56,7 +56,7 @@ async fn an_ingest_whose_caller_is_gone_is_wholly_there_or_not_at_all() {
 async fn a_put_whose_sender_is_gone_leaves_whole_batches() {
     let served = Served::start(Bounds::default()).await;
     let rows = batch(50);
-    let mut messages = batches_to_flight_data(&rows.schema(), vec![rows.clone(), rows]).expect("encodes");
+    let mut messages = batches_to_flight_data(&rows.schema(), [&rows, &rows]).expect("encodes");
     let descriptor = FlightDescriptor::new_path(vec!["view".into(), "sales".into()]);
     messages.first_mut().expect("a schema").flight_descriptor = Some(descriptor);
     let mut cut = messages.last().expect("a batch").clone();

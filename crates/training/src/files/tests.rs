@@ -235,7 +235,8 @@ fn table_has_these_properties() {
         line("  statistics", &column.statistics().is_some());
         line("  bloom filter", &column.bloom_filter_offset().is_some());
         line("  statistics of pages", &column.column_index_offset().is_some());
-        let pages = &metadata.offset_index().expect("an offset index")[0][position];
+        let pages =
+            metadata.page_index().and_then(|index| index.offset_index(0, position)).expect("an offset index");
         line(
             "  first rows of pages",
             &pages.page_locations().iter().map(|page| page.first_row_index).collect::<Vec<_>>(),
@@ -308,7 +309,8 @@ fn pages_of_floats_do_not_depend_on_the_batches() {
         let bytes = blobs.read(&store(&blobs, batches).expect("room").hash).expect("just written");
         let reader = ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Optional);
         let metadata = reader.parse_and_finish(&bytes).expect("a Parquet file");
-        let pages = &metadata.offset_index().expect("an offset index")[0][0];
+        let pages =
+            metadata.page_index().and_then(|index| index.offset_index(0, 0)).expect("an offset index");
         pages.page_locations().iter().map(|page| page.first_row_index).collect()
     };
     assert_eq!(first_rows_of_pages(&[rows.slice(0, 7_000), rows.slice(7_000, 43_000)]), [0, 20_480, 40_960]);

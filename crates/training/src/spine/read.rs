@@ -124,7 +124,7 @@ impl StoredSpine {
             let (start, length) = chunk.byte_range();
             let bytes = self.file.read_at(start, length as usize)?;
             let pages =
-                metadata.offset_index().and_then(|index| index.get(window.row_group)?.get(leaf)).cloned();
+                metadata.page_index().and_then(|index| index.offset_index(window.row_group, leaf)).cloned();
             let rows = window.rows.len() as u64;
             let pushed = encoded.push_stored(bytes, rows, chunk, pages);
             pushed.map_err(|cause| damaged(&self.name, &cause))?;

@@ -33,10 +33,10 @@ impl Segment {
                 field.name() == self.event_time.name() || columns.column_with_name(field.name()).is_some()
             })
         };
-        let leaves = metadata.offset_index().into_iter().flatten().flat_map(|group| group.iter().enumerate());
-        leaves
-            .filter(|(leaf, _)| is_wanted(*leaf))
-            .map(|(_, pages)| pages.page_locations().len() as u64)
-            .sum()
+        let leaves =
+            (0..metadata.file_metadata().schema_descr().num_columns()).filter(|leaf| is_wanted(*leaf));
+        let chunks = leaves.flat_map(|leaf| (0..metadata.num_row_groups()).map(move |group| (group, leaf)));
+        let pages = chunks.filter_map(|(group, leaf)| metadata.page_index()?.num_data_pages(group, leaf));
+        pages.sum::<usize>() as u64
     }
 }

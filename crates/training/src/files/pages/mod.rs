@@ -42,7 +42,7 @@ use chunk::Chunk;
 pub(super) use chunk::Pages;
 use dictionary::Dictionary;
 use lists::{Child, Lists};
-use number::{Bounds, Number};
+use number::{Bounds, Number, count_nans};
 use texts::Texts;
 use valid_values::append_valid;
 
@@ -100,6 +100,7 @@ struct Numbers<T> {
     bounds: Bounds<T>,
     /// The nulls of the finished pages.
     nulls: u64,
+    nans: u64,
     chunk: Chunk,
 }
 
@@ -165,6 +166,7 @@ impl<T: Number> Numbers<T> {
             is_delta,
             bounds: Bounds::new(),
             nulls: 0,
+            nans: 0,
             chunk,
         }
     }
@@ -236,6 +238,7 @@ impl<T: Number> Leaf for Numbers<T> {
             }
         };
         self.nulls += (levels - self.values.len()) as u64;
+        self.nans += count_nans(&self.values);
         self.values.clear();
         self.chunk.push_data(page, rows, levels, encoding)
     }
@@ -267,13 +270,13 @@ impl<T: Number> ChunkWriter for Numbers<T> {
         if !self.valid.is_empty() {
             self.end_page()?;
         }
-        let Self { dictionary, mut bounds, nulls, mut chunk, .. } = *self;
+        let Self { dictionary, mut bounds, nulls, nans, mut chunk, .. } = *self;
         if let Some(dictionary) = dictionary {
             let values = dictionary.values();
             bounds.include(values);
             chunk.push_dictionary(values.to_byte_slice().to_vec(), values.len())?;
         }
-        chunk.finish(bounds.statistics(nulls), None)
+        chunk.finish(bounds.statistics(nulls, nans), None)
     }
 }
 

@@ -165,12 +165,15 @@ fn chunk_of(file: &Bytes) -> ColumnChunkMetaData {
     metadata.row_group(0).column(0).clone()
 }
 
-/// The bounds as bytes, so that the two zeros differ, and the numbers of nulls and values.
+/// The bounds as bytes, so that the two zeros differ, and the numbers of nulls, NaNs and values.
 fn statistics_of(file: &Bytes) -> String {
     let chunk = chunk_of(file);
     let statistics = chunk.statistics().expect("statistics");
-    let bounds = (statistics.min_bytes_opt(), statistics.max_bytes_opt());
-    format!("{bounds:?} {:?} {:?}", statistics.null_count_opt(), chunk.definition_level_histogram())
+    let (nulls, nans) = (statistics.null_count_opt(), statistics.nan_count_opt().unwrap_or(0));
+    // Bounds are optional, and only the library makes them of NaNs.
+    let has_numbers = nulls.unwrap_or(0) + nans < chunk.num_values().unsigned_abs();
+    let bounds = has_numbers.then(|| (statistics.min_bytes_opt(), statistics.max_bytes_opt()));
+    format!("{bounds:?} {nulls:?} {nans} {:?}", chunk.definition_level_histogram())
 }
 
 proptest! {
