@@ -198,12 +198,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// It has none.
-    pub fn store_of(path: &Path) -> Result<Uuid> {
-        expect_store(&Place::local(path))
-    }
-
-    /// Like [`Self::store_of`], also in an object store.
-    pub fn store_at(place: &Place) -> Result<Uuid> {
+    pub fn store_of(place: &Place) -> Result<Uuid> {
         expect_store(place)
     }
 
@@ -250,12 +245,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// Those of [`Self::list`].
-    pub fn list_checked(path: &Path, trust: &dyn Trust) -> Result<Vec<Found>> {
-        Self::list_checked_at(&Place::local(path), trust)
-    }
-
-    /// Like [`Self::list_checked`], also in an object store.
-    pub fn list_checked_at(place: &Place, trust: &dyn Trust) -> Result<Vec<Found>> {
+    pub fn list_checked(place: &Place, trust: &dyn Trust) -> Result<Vec<Found>> {
         Ok(Self::list_at(place)?.into_iter().map(|found| found.checked(trust)).collect())
     }
 

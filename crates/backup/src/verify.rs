@@ -93,7 +93,7 @@ pub fn verify_at(
     mut on_progress: impl FnMut(Progress),
 ) -> Result<Verified> {
     let directory = BackupDirectory::open_to_read_at(place)?;
-    let found = BackupDirectory::list_checked_at(place, trust)?;
+    let found = BackupDirectory::list_checked(place, trust)?;
     if found.is_empty() && expected.is_empty() {
         return Err(Error::NotFound(format!(
             "there are no backups in {}: their manifests were removed, or none was completed; put the manifests back, or back up again",

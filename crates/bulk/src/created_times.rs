@@ -9,7 +9,7 @@ use arrow::{
     datatypes::TimestampMicrosecondType,
 };
 use lineate_intake::{Calendar, CreatedTimeRule};
-use lineate_state::{catalog::watches::holds_rows_of, level::Level, meta::Meta};
+use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{TimestampUs, ViewDefinition};
 
 /// Translates created times into those of the version that gets the copies.
@@ -82,7 +82,7 @@ impl CreatedTimes {
 
 /// The calendar in which new rows of a version get their created times. It depends on how the other rows of its history got theirs.
 pub fn calendar_of(meta: &Meta, view: &ViewDefinition) -> Calendar {
-    if view.known_after().is_none() || meta.level() < Level::REVISIONS {
+    if view.known_after().is_none() {
         return Calendar::Utc;
     }
     let may_have_used_utc = |version: &ViewDefinition| {

@@ -72,7 +72,7 @@ pub use names::{Reading, folded};
 pub use notices::{Notice, NoticeKind, Notices};
 pub use partitions::partitions_in;
 pub use rows::Intake;
-pub use spine::{SpineIntake, columns_among, columns_among_with};
+pub use spine::{SpineIntake, columns_among};
 pub use text::{TYPED_LINE, typed_bytes};
 pub use text_times::times_in_text;
 pub use unpacked::unpacked_bytes;

@@ -62,15 +62,8 @@ impl Session {
                     setting::<DurationUs>("LINEATE_KEEP_FOR_BACKUPS")?,
                 );
                 let protect_records = setting("LINEATE_PROTECT_RECORDS")?.unwrap_or(true);
-                let opening = Embedded::open_with_cache(
-                    directory,
-                    create,
-                    &signing,
-                    sql,
-                    objects,
-                    progress::advance,
-                    cache_bytes,
-                );
+                let opening =
+                    Embedded::open(directory, create, &signing, sql, objects, progress::advance, cache_bytes);
                 let embedded = Arc::new(opening.await?);
                 embedded.set_protect_records(protect_records);
                 if let Some(limit) = keep_for_backups {

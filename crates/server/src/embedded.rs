@@ -43,25 +43,11 @@ impl Embedded {
     /// and an object store for old files. With `create`, it is created if it does not exist. Without an engine, these queries and features are
     /// refused. `on_progress` is told how many entries were restored or replayed, and gets an empty progress when that is done.
     ///
+    /// `cache_bytes` are for lookups, if not the default. The node fills them in the background, which slows other work down.
+    ///
     /// # Errors
     /// The store does not exist, is in use, damaged, or from a newer release; or a key cannot be used.
     pub async fn open(
-        data_dir: PathBuf,
-        create: bool,
-        signing: &SigningOptions,
-        sql: Option<SqlPlugin>,
-        objects: Option<ObjectOptions>,
-        on_progress: fn(Progress),
-    ) -> Result<Self> {
-        Self::open_with_cache(data_dir, create, signing, sql, objects, on_progress, None).await
-    }
-
-    /// Like [`Self::open`], with so many bytes for lookups, if not the default. The node fills them in the background, which slows other
-    /// work down.
-    ///
-    /// # Errors
-    /// Those of [`Self::open`].
-    pub async fn open_with_cache(
         data_dir: PathBuf,
         create: bool,
         signing: &SigningOptions,
@@ -95,7 +81,7 @@ impl Embedded {
         self.node.exports().set_keep_for_backups(limit);
     }
 
-    /// Applies the setting `protect_records` (`docs/promotion-gates.md`), which is on by default.
+    /// Applies the setting `protect_records` (`docs/models/gates.md`), which is on by default.
     pub fn set_protect_records(&self, protect: bool) {
         self.app.set_protect_records(protect);
     }

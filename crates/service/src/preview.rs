@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt, stream};
 use lineate_intake::ForeignFile;
 use lineate_node::{
     api::{Freshness, Notice, NoticeKind, OnProgress},
-    refresh::{ONLY_KEPT_ROWS, plan_queries_revising},
+    refresh::{ONLY_KEPT_ROWS, plan_queries},
 };
 use lineate_proto::{
     file_options, match_mode,
@@ -162,8 +162,7 @@ async fn plan(app: &App, request: PreviewRequest) -> Result<PreviewPlan> {
     let has_queries = file.views.iter().any(|view| view.derived().is_some());
     let mut of_queries = BTreeMap::new();
     if has_queries {
-        (file, of_queries) =
-            plan_queries_revising(app.node(), app.sql_engine().await?, file, revising).await?;
+        (file, of_queries) = plan_queries(app.node(), app.sql_engine().await?, file, revising).await?;
     }
     let node = app.node().clone();
     let mut plan =

@@ -71,8 +71,8 @@ pub use repeat::{
     RepeatedLookups, RowLoss, SkewCause, SkewedValue, UnseenRows, differing_rows, visit_ranks_after,
 };
 pub use row_erasure::{
-    ErasureReport, LocatedRows, RowsOfDataset, RowsOfKeys, count_rows, erase_entities, erase_rows,
-    erase_rows_again, finish_row_erasures, locate_rows, plan_erasure,
+    ErasureReport, LocatedRows, RowsOfDataset, RowsOfKeys, erase_entities, erase_rows_again,
+    finish_row_erasures, locate_rows, plan_erasure,
 };
 pub use rows::DatasetRows;
 pub use scheduled_reads::{RefreshWaiter, due_refreshes};

@@ -98,14 +98,6 @@ enum Keeping {
     Places,
 }
 
-/// Counts the rows of some entity keys.
-///
-/// # Errors
-/// A segment or the labels of a training set are damaged.
-pub async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<RowsOfKeys> {
-    Ok(plan_erasure(node, None, keys, ErasureTerm::Ordinary, progress).await?.rows)
-}
-
 /// Returns what [`erase_entities`] would erase. With a query engine, it leaves out what is behind a derived view that keeps the keys apart.
 ///
 /// # Errors
@@ -177,20 +169,6 @@ async fn search(
         Ok::<_, Error>(LocatedRows { plan, views: in_views, datasets: in_datasets })
     };
     node.tasks().work(counting).await
-}
-
-/// Like [`erase_entities`], but only returns the rows that were erased.
-///
-/// # Errors
-/// Those of [`erase_entities`].
-pub async fn erase_rows(
-    node: &Node,
-    requester: impl Into<Requester>,
-    keys: EntityKeys,
-    order: String,
-    progress: OnProgress,
-) -> Result<RowsOfKeys> {
-    Ok(erase_entities(node, None, requester, keys, ErasureTerm::Ordinary, order, progress).await?.rows)
 }
 
 /// Erases the rows of some entity keys and the queries that have them, and returns what was erased, like [`plan_erasure`]. If it is

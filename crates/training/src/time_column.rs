@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use arrow::datatypes::DataType;
-use lineate_intake::{ForeignFile, columns_among_with};
+use lineate_intake::{ForeignFile, columns_among};
 use lineate_node::{
     ServicePlan,
     api::{Notice, NoticeKind},
@@ -29,7 +29,7 @@ pub(crate) fn choose(
     let files = if wanted.len() > 1 { open()? } else { Vec::new() };
     // Parts without rows can be empty files.
     let found = match files.iter().find(|file| file.bytes() > 0).or(files.first()) {
-        Some(first) => columns_among_with(first, options, &wanted)?,
+        Some(first) => columns_among(first, options, &wanted)?,
         None => Vec::new(),
     };
     if found.is_empty() || found.contains(&USUAL) {

@@ -215,11 +215,6 @@ impl EventCopy {
 }
 
 impl Aggregates {
-    /// The longest window.
-    pub fn longest_window(&self) -> DurationUs {
-        self.features.iter().map(|feature| feature.window).max().unwrap_or(DurationUs(0))
-    }
-
     /// The greatest [`Aggregate::reach`]. `None` means forever.
     pub fn reach(&self) -> Option<DurationUs> {
         self.features.iter().try_fold(DurationUs(0), |longest, feature| Some(longest.max(feature.reach()?)))

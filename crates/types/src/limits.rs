@@ -129,6 +129,12 @@ pub const TRAINING_WINDOW_BYTES: usize = 256 * 1024 * 1024;
 pub const TRAINING_BATCH_BYTES: usize = 32 * 1024 * 1024;
 /// Targets of one training set. Each is a join of its own.
 pub const TARGETS: usize = 16;
+/// Rows of a test set on which a model is evaluated. Each takes about 50 bytes, and 4 for each of its slices.
+pub const TEST_SET_ROWS: u64 = 10_000_000;
+/// Groups that are ranked in one test set. Each takes about 100 bytes, however long its value is.
+pub const TEST_SET_GROUPS: usize = 2_000_000;
+/// Approvers of one promotion gate.
+pub const APPROVERS: usize = 32;
 /// Bytes of the request of a preview: its files of labels and its definitions.
 pub const PREVIEW_BYTES: usize = 64 * 1024 * 1024;
 /// Files of one distributed training set.

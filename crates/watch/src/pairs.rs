@@ -76,7 +76,7 @@ impl Classes {
 }
 
 impl Scorer {
-    /// Clips probabilities by the precision of their type, as scikit-learn does.
+    /// Clips probabilities by the precision of their type, as scikit-learn does. Monitors always clip as for `float64`.
     pub(crate) fn for_outputs(self, outputs: &[ArrayRef]) -> Self {
         let epsilon = match outputs.first().map(|part| part.data_type()) {
             Some(DataType::Float16) => 2_f64.powi(-10),

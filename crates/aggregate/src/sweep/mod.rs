@@ -89,7 +89,7 @@ impl Sweep {
         self.cover.map_or(0..0, |cover| cover.times(labels))
     }
 
-    /// Like [`Slices::bytes_per_label`], for the part that is computed.
+    /// The memory for each label in [`Slices`], for the part that is computed. `None` if a function needs all events of a window at once.
     pub fn sliced_bytes(&self) -> Option<usize> {
         self.inputs.iter().filter(|input| self.part.has(input)).map(InputSweep::sliced_bytes).sum()
     }

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::{EventColumns, Part, Sweep, Version, versions::break_ties};
-use crate::{Windows, window::Window};
+use crate::window::Window;
 
 /// Some labels of one key, while the slices of its events are added. Its memory does not depend on the number of events.
 #[derive(Debug)]
@@ -16,11 +16,6 @@ pub struct Slices<'a> {
 }
 
 impl<'a> Slices<'a> {
-    /// The memory for each label. `None` if a function needs all events of a window at once.
-    pub fn bytes_per_label(windows: &Windows) -> Option<usize> {
-        Sweep::new(windows, 0).sliced_bytes()
-    }
-
     /// Begins with labels in ascending order. `None` if a function needs all events of a window at once.
     pub fn new(sweep: &'a mut Sweep, labels: &'a [i64]) -> Option<Self> {
         sweep.sliced_bytes()?;

@@ -134,7 +134,7 @@ fn make_store(
     on_progress: &OnProgress,
 ) -> Result<(PathBuf, Restored, Erased)> {
     let backups = BackupDirectory::open_to_read_at(place)?;
-    let found = BackupDirectory::list_checked_at(place, trust)?;
+    let found = BackupDirectory::list_checked(place, trust)?;
     let (name, manifest) = choose(&found, request)?;
     if !request.is_erased_complete {
         BackupDirectory::check_last(&request.backups, &found)?;

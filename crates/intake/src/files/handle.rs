@@ -13,12 +13,11 @@ use std::{
 
 use bytes::Bytes;
 use lineate_os::FileExt;
-use lineate_storage::blob::BlobFile;
 
 use super::{FileFormat, HashedFile, detect};
 use crate::{Error, Result};
 
-/// A file from outside of Lineate: on a disk, in memory or in the blob store. Clones share the progress.
+/// A file from outside of Lineate: on a disk or in memory. Clones share the progress.
 #[derive(Clone)]
 pub struct ForeignFile {
     name: Arc<str>,
@@ -31,7 +30,6 @@ enum Content {
     Disk { file: File, length: u64 },
     Hashed { file: File, hashed: Arc<HashedFile> },
     Memory(Bytes),
-    Blob(Arc<dyn BlobFile>),
 }
 
 impl ForeignFile {
@@ -66,11 +64,6 @@ impl ForeignFile {
         Self::new(name.into(), Content::Memory(bytes))
     }
 
-    /// Opens a file in the blob store, with a name for error messages.
-    pub fn from_blob(name: &str, blob: Arc<dyn BlobFile>) -> Self {
-        Self::new(name.into(), Content::Blob(blob))
-    }
-
     fn new(name: Arc<str>, content: Content) -> Self {
         Self { name, content: Arc::new(content), read: Arc::default() }
     }
@@ -86,7 +79,6 @@ impl ForeignFile {
             Content::Disk { length, .. } => *length,
             Content::Hashed { hashed, .. } => hashed.bytes(),
             Content::Memory(bytes) => bytes.len() as u64,
-            Content::Blob(blob) => blob.len(),
         }
     }
 
@@ -118,7 +110,6 @@ impl ForeignFile {
                 let start = usize::try_from(offset).unwrap_or(usize::MAX);
                 Ok(bytes.slice(start..start + length))
             }
-            Content::Blob(blob) => Ok(blob.read_at(offset, length)?),
         }
     }
 

@@ -151,19 +151,11 @@ pub struct InferredTtl {
 
 /// Finds a view for the rows of files. Calls `on_progress` while it reads them.
 ///
-/// # Errors
-/// A file cannot be read, the files have different columns, or no column can be a key or the event time.
-pub fn infer(files: &[ForeignFile], known: &Known, on_progress: &dyn Fn(InferProgress)) -> Result<Inferred> {
-    infer_with(files, known, &FileOptions::default(), on_progress).map(|(inferred, _)| inferred)
-}
-
-/// Like [`infer`], for files that are read with options.
-///
 /// The names of directories such as `city=Berlin/` are columns if they differ among the files, or if the view needs them.
 ///
 /// # Errors
-/// Also if the options are invalid.
-pub fn infer_with(
+/// The options are invalid, a file cannot be read, the files have different columns, or no column can be a key or the event time.
+pub fn infer(
     files: &[ForeignFile],
     known: &Known,
     options: &FileOptions,
@@ -172,7 +164,7 @@ pub fn infer_with(
     infer_view(files, (known, Lacking::Unknown), options, on_progress)
 }
 
-/// Like [`infer_with`], for rows that are all about one thing.
+/// Like [`infer`], for rows that are all about one thing.
 ///
 /// # Errors
 /// The same, except those about keys.
@@ -185,7 +177,7 @@ pub fn infer_without_keys(
     infer_view(files, (known, Lacking::Keys), options, on_progress)
 }
 
-/// Like [`infer_with`], for a table with one row for each key, in which no column says when a row happened.
+/// Like [`infer`], for a table with one row for each key, in which no column says when a row happened.
 ///
 /// # Errors
 /// The same, or a key has several rows.

@@ -293,15 +293,7 @@ fn conform(
 ///
 /// # Errors
 /// The file is truncated or damaged, or its format is unknown.
-pub fn columns_among<'a>(file: &ForeignFile, wanted: &BTreeSet<&'a str>) -> Result<Vec<&'a str>> {
-    columns_among_with(file, &FileOptions::default(), wanted)
-}
-
-/// Like [`columns_among`], for a file that is read with options.
-///
-/// # Errors
-/// The file is truncated or damaged, or its format is unknown.
-pub fn columns_among_with<'a>(
+pub fn columns_among<'a>(
     file: &ForeignFile,
     options: &FileOptions,
     wanted: &BTreeSet<&'a str>,

@@ -30,7 +30,7 @@ use crate::{
     survey::Load,
 };
 pub(crate) use files::PathColumns;
-pub use files::{columns_among, columns_among_with};
+pub use files::columns_among;
 
 /// The name of a spine in error messages.
 pub(crate) const OWNER: &str = "the spine";

@@ -365,8 +365,7 @@ fn times_of_day_integer_keys_and_capitals_in_structs_are_inferred_and_read() {
     );
     let known = infer::Known::default();
     let (inferred, _) =
-        infer::infer_with(std::slice::from_ref(&rows), &known, &FileOptions::default(), &|_| {})
-            .expect("valid");
+        infer::infer(std::slice::from_ref(&rows), &known, &FileOptions::default(), &|_| {}).expect("valid");
     let type_of = |column: &infer::InferredColumn| match &column.role {
         infer::Role::Feature(data_type) => Some(data_type.to_string()),
         _ => None,
@@ -438,7 +437,7 @@ fn infer_says_what_it_found_and_what_stays_text() {
         file("city=B/f", "ID;at;x;n;seen;ok\n2;13.04.2024;2;7;02/01/2024;no\n"),
     ];
     let (inferred, findings) =
-        infer::infer_with(&files, &infer::Known::default(), &FileOptions::default(), &|_| {}).expect("valid");
+        infer::infer(&files, &infer::Known::default(), &FileOptions::default(), &|_| {}).expect("valid");
     let roles: Vec<String> = inferred.columns.iter().map(|column| format!("{:?}", column.role)).collect();
     let features = ["Float64", "Int64", "String", "Bool", "String"].map(|name| format!("Feature({name})"));
     assert_eq!(

@@ -62,7 +62,11 @@ fn logical_and_nested_types_are_inferred_and_read() {
     let rows = file("f", container(fields, "null", &[(0, b""), (1, &row)]));
     let known = infer::Known { keys: vec!["origin".into()], ..infer::Known::default() };
     assert_eq!(
-        roles(&infer::infer(std::slice::from_ref(&rows), &known, &|_| {}).expect("valid")),
+        roles(
+            &infer::infer(std::slice::from_ref(&rows), &known, &Default::default(), &|_| {})
+                .expect("valid")
+                .0
+        ),
         "Key(String) EventTime Feature(String) Feature(Decimal { precision: 38, scale: 2 }) Feature(List(String)) Feature(Uuid)"
     );
     let view = intake(&[

@@ -258,7 +258,7 @@ proptest! {
 
         let origin = if dialect.is_upper_case { "ORIGIN" } else { "origin" };
         let known = infer::Known { keys: vec![origin.into()], event_time: Some(origin.replace("origin", "at").replace("ORIGIN", "AT")), label: None };
-        let inferred = infer::infer(&[file], &known, &|_| {}).map_err(|error| TestCaseError::fail(error.to_string()))?;
+        let (inferred, _) = infer::infer(&[file], &known, &FileOptions::default(), &|_| {}).map_err(|error| TestCaseError::fail(error.to_string()))?;
         for (at, (_, wanted)) in FEATURES.iter().enumerate().filter(|(_, (name, _))| *name != "member") {
             prop_assert_eq!(&inferred.columns[at + 2].role, &infer::Role::Feature(wanted.parse().expect("valid")));
         }

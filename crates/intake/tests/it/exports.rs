@@ -49,7 +49,7 @@ pub(super) fn roles(inferred: &infer::Inferred) -> String {
 }
 
 fn inferred(text: &str, stated: &FileOptions) -> std::result::Result<(String, FileOptions), String> {
-    let found = infer::infer_with(&[file("f", text)], &infer::Known::default(), stated, &|_| {});
+    let found = infer::infer(&[file("f", text)], &infer::Known::default(), stated, &|_| {});
     found.map(|(view, found)| (roles(&view), found.options)).map_err(|error| error.to_string())
 }
 
@@ -286,7 +286,7 @@ fn the_numeric_of_postgresql_is_a_number() {
             expected
         );
         assert_has(
-            &roles(&infer::infer(&[rows], &known, &|_| {}).expect("valid")),
+            &roles(&infer::infer(&[rows], &known, &FileOptions::default(), &|_| {}).expect("valid").0),
             &format!("Feature({role})"),
         );
     }

@@ -9,7 +9,7 @@ use arrow::{
 use bytes::Bytes;
 use lineate_intake::{
     ForeignFile,
-    infer::{InferredIdentity, Known, Role, infer_with},
+    infer::{InferredIdentity, Known, Role, infer},
 };
 use lineate_types::FileOptions;
 
@@ -22,7 +22,7 @@ fn found(keys: &[&str], header: &str, row: impl Fn(usize) -> String) -> String {
     let text = (0..600).fold(format!("{header}\n"), |text, number| text + &row(number) + "\n");
     let known = Known { keys: keys.iter().map(|key| (*key).to_owned()).collect(), ..Known::default() };
     let files = [ForeignFile::from_bytes("rows", Bytes::from(text))];
-    let (inferred, findings) = infer_with(&files, &known, &FileOptions::default(), &|_| {}).expect("a view");
+    let (inferred, findings) = infer(&files, &known, &FileOptions::default(), &|_| {}).expect("a view");
     let chosen = inferred.columns.iter().filter(|column| matches!(column.role, Role::Key(_)));
     let identity = match findings.identity {
         Some(InferredIdentity::Features(names)) => {
@@ -70,8 +70,7 @@ fn measurements_and_corrections_are_no_events() {
 /// The type of the last column.
 fn last_type(bytes: impl Into<Bytes>) -> String {
     let files = [ForeignFile::from_bytes("rows", bytes.into())];
-    let (inferred, _) =
-        infer_with(&files, &Known::default(), &FileOptions::default(), &|_| {}).expect("a view");
+    let (inferred, _) = infer(&files, &Known::default(), &FileOptions::default(), &|_| {}).expect("a view");
     match inferred.columns.last().map(|column| &column.role) {
         Some(Role::Feature(data_type)) => data_type.to_string(),
         other => unreachable!("{other:?} is no feature"),

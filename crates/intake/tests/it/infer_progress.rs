@@ -8,6 +8,7 @@ use lineate_intake::{
     ForeignFile,
     infer::{InferProgress, Known, infer},
 };
+use lineate_types::FileOptions;
 
 use super::{NOON_US, files::parquet, table, times};
 
@@ -24,7 +25,9 @@ fn both_passes_report_rows_and_a_total_in_every_format() {
     for bytes in [Bytes::from(format!("id,at\n{csv}")), Bytes::from(ndjson), typed] {
         let files = ["one", "two"].map(|name| ForeignFile::from_bytes(name, bytes.clone()));
         let reports: RefCell<Vec<InferProgress>> = RefCell::default();
-        infer(&files, &known, &|progress| reports.borrow_mut().push(progress)).expect("a view");
+        infer(&files, &known, &FileOptions::default(), &|progress| reports.borrow_mut().push(progress))
+            .map(|(inferred, _)| inferred)
+            .expect("a view");
         for phase in ["finding types", "finding keys"] {
             let reports = reports.borrow();
             let of_phase = reports.iter().filter(|progress| progress.phase == phase);

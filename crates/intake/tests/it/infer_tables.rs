@@ -1,6 +1,6 @@
 //! What `infer` notices about kinds of tables that leak or mislead: totals of periods, histories, several times, and a row of totals.
 
-use lineate_intake::infer::{Findings, Inferred, Known, Role, infer_with};
+use lineate_intake::infer::{Findings, Inferred, Known, Role, infer};
 
 use super::{
     as_saved::{file, options, parquet},
@@ -9,7 +9,7 @@ use super::{
 
 fn infer_in(zone: Option<&str>, rows: ForeignFile) -> (Inferred, Findings) {
     let options = options(|of| of.time_zone = zone.map(str::to_owned));
-    infer_with(&[rows], &Known::default(), &options, &|_| {}).expect("a view")
+    infer(&[rows], &Known::default(), &options, &|_| {}).expect("a view")
 }
 
 /// A table that has these rows for each of three customers.
@@ -136,7 +136,7 @@ fn other_columns_that_could_be_the_event_time_are_named() {
         assert!(expected.map_or(warnings.is_empty(), |part| warnings.contains(part)), "{header}: {warnings}");
 
         let known = Known { event_time: header.split(',').next().map(str::to_owned), ..Known::default() };
-        let (_, findings) = infer_with(&[rows], &known, &options(|_| {}), &|_| {}).expect("a view");
+        let (_, findings) = infer(&[rows], &known, &options(|_| {}), &|_| {}).expect("a view");
         assert_eq!(findings.warnings, [""; 0], "{header}");
     }
 }

@@ -8,14 +8,16 @@ use lineate_intake::{
     ForeignFile,
     infer::{Known, Role, infer},
 };
-use lineate_types::limits;
+use lineate_types::{FileOptions, limits};
 
 use super::{files::parquet, table};
 
 /// The event time of a file, or the error.
 fn event_time(bytes: impl Into<Bytes>) -> Result<String, String> {
     let files = [ForeignFile::from_bytes("rows", bytes.into())];
-    let inferred = infer(&files, &Known::default(), &|_| {}).map_err(|why| why.to_string())?;
+    let inferred = infer(&files, &Known::default(), &FileOptions::default(), &|_| {})
+        .map(|(inferred, _)| inferred)
+        .map_err(|why| why.to_string())?;
     let mut columns = inferred.columns.into_iter();
     Ok(columns.find(|column| column.role == Role::EventTime).expect("an event time").source)
 }

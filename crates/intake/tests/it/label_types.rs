@@ -19,7 +19,7 @@ use lineate_intake::{
     infer::{Known, Role, infer},
     values,
 };
-use lineate_types::KeyType;
+use lineate_types::{FileOptions, KeyType};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
 use super::{
@@ -120,7 +120,13 @@ fn a_pandas_period_never_becomes_its_ordinal_silently() {
         for why in [intake.convert(periods, 0).expect_err(wanted), intake.open(&file).expect_err(wanted)] {
             assert!(why.to_string().contains("column `temp`: it is a pandas Period"), "{why}");
         }
-        let inferred = infer(&[file], &Known { keys: vec!["origin".into()], ..Known::default() }, &|_| {});
+        let inferred = infer(
+            &[file],
+            &Known { keys: vec!["origin".into()], ..Known::default() },
+            &FileOptions::default(),
+            &|_| {},
+        )
+        .map(|(inferred, _)| inferred);
         let role = inferred.expect("a view").columns.remove(3).role;
         assert!(matches!(&role, Role::LeftOut(why) if why.contains("pandas Period")), "{role:?}");
     }

@@ -9,6 +9,7 @@ use lineate_intake::{
     infer::{Known, infer},
     values,
 };
+use lineate_types::FileOptions;
 use parquet::{
     data_type::{ByteArrayType, DataType, FixedLenByteArray, FixedLenByteArrayType, Int96, Int96Type},
     file::{
@@ -104,7 +105,13 @@ fn int96_times_of_any_year_stay() {
         let rows = as_rows(&flat, &[("temp", "timestamp")]).expect("taken");
         assert_eq!(temps(&rows), "9999-12-31T00:00:00.000001Z 0001-01-01T00:00:00.000000Z");
         let known = Known { keys: vec!["temp".into()], event_time: Some("at".into()), label: None };
-        assert_eq!(infer(&[flat], &known, &|_| {}).expect("a view").entities, 2);
+        assert_eq!(
+            infer(&[flat], &known, &FileOptions::default(), &|_| {})
+                .map(|(inferred, _)| inferred)
+                .expect("a view")
+                .entities,
+            2
+        );
 
         let nested = file::<Int96Type>(TIMES_IN_STRUCTS, &times, writer_key);
         assert_eq!(as_labels(&nested), format!(r#"[{{"end":"{last}"}}] [{{"end":"{first}"}}]"#));

@@ -169,7 +169,7 @@ fn infer_and_labels_take_a_sheet() {
         workbook("Sales\nuser_id|Date|Time|price|note\n1|45292@1|0.5@3|1.234|'1,5\n1|45293@1|0.75@3|2|'2,5");
     let files = std::slice::from_ref(&rows);
     let (inferred, found) =
-        infer::infer_with(files, &infer::Known::default(), &FileOptions::default(), &|_| {}).expect("valid");
+        infer::infer(files, &infer::Known::default(), &FileOptions::default(), &|_| {}).expect("valid");
     assert_eq!(roles(&inferred), "Key(Int64) EventTime - Feature(Float64) Feature(Float64)");
     let labels = SpineIntake::new("Date", [], true).expect("valid").with_file_options(found.options);
     assert_eq!(

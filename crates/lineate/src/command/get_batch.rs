@@ -15,7 +15,7 @@ use lineate_client::{
     Client, FeatureBatch,
     v1::{BatchOrigin, Notice, Service, definition::Definition},
 };
-use lineate_intake::{IntakeBatches, SpineIntake, columns_among_with, unpacked_bytes};
+use lineate_intake::{IntakeBatches, SpineIntake, columns_among, unpacked_bytes};
 use lineate_types::{DataType, FileOptions, PastTime, limits};
 use serde_json::{Value, json};
 
@@ -161,7 +161,7 @@ async fn open(
         let names: BTreeSet<&str> = needed.iter().map(|column| column.name.as_str()).collect();
         let first = files.iter().find(|file| file.bytes() > 0).or(files.first());
         let present =
-            first.map(|file| columns_among_with(file, &options, &names)).transpose()?.unwrap_or_default();
+            first.map(|file| columns_among(file, &options, &names)).transpose()?.unwrap_or_default();
         let typed = needed.iter().filter(|column| present.contains(&column.name.as_str()));
         let typed =
             typed.filter_map(|column| Some((column.name.clone(), column.r#type.parse::<DataType>().ok()?)));

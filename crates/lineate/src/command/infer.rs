@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use lineate_client::v1::{Progress, progress::Unit};
 use lineate_intake::infer::{
-    InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer_with, infer_without_keys,
+    InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer, infer_without_keys,
     infer_without_times, stem,
 };
 use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
@@ -87,7 +87,7 @@ pub(crate) async fn run(
         let infer = match (no_key, no_time) {
             (true, _) => infer_without_keys,
             (_, true) => infer_without_times,
-            _ => infer_with,
+            _ => infer,
         };
         infer(&inputs.open_all()?, &known, &options, &|progress| show(shown(progress)))
     });

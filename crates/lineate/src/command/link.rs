@@ -19,8 +19,8 @@ Examples:
   lineate link dataset:delays load:l3 --column delay=dep_delay --certainty verified
   lineate link run:train@v1 dataset:delays@v1 --role used
 
-`lineate trace` follows links and marks them. They are not part of what the id of a record proves, and `lineate verify` and \
-`lineate diff` ignore them.";
+`lineate trace` follows links and marks them, and `lineate diff` follows them too. They are not part of what the id of a record \
+proves, so `lineate verify` ignores them.";
 
 /// Records that one node came from another, if that was learned later
 #[derive(Debug, Args)]

@@ -120,15 +120,15 @@ async fn later_erasures(
     global: &Global,
     format: Format,
 ) -> Result<(Erased, bool), Error> {
-    let expected = BackupDirectory::store_at(backups)?;
+    let expected = BackupDirectory::store_of(backups)?;
     let path = Path::new(store);
     let (found, erased, is_store) = if remote::url_of(path).is_some() || BackupDirectory::exists(path) {
         let later = remote::place(path)?;
-        let (mut erased, found) = (Erased::default(), BackupDirectory::list_checked_at(&later, verifiers)?);
+        let (mut erased, found) = (Erased::default(), BackupDirectory::list_checked(&later, verifiers)?);
         BackupDirectory::check_last(path, &found)?;
         let manifests = found.into_iter().filter_map(|found| found.manifest.ok());
         manifests.for_each(|manifest| erased.extend(&manifest.erased));
-        (BackupDirectory::store_at(&later)?.to_string(), erased, false)
+        (BackupDirectory::store_of(&later)?.to_string(), erased, false)
     } else {
         let target = if path.exists() {
             Target::Directory(path.to_owned())

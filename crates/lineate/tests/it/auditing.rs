@@ -1,4 +1,4 @@
-//! The twelve questions of an auditor (`docs/evidence.md`), each answered by one command.
+//! Twelve questions of an auditor, each answered by one command.
 
 use std::fs;
 

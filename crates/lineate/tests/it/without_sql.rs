@@ -26,7 +26,7 @@ fn a_model_that_cannot_be_checked_is_not_reported_as_damaged() {
     place.json("model register m --dataset d");
     let refusal = tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let (directory, signing) = (place.path().join("store"), SigningOptions::default());
-        let opening = Embedded::open(directory, false, &signing, None, None, |_| ());
+        let opening = Embedded::open(directory, false, &signing, None, None, |_| (), None);
         let embedded = Arc::new(opening.await.expect("opens"));
         let pipes = embedded.clone();
         let client = Client::over(move || {

@@ -45,7 +45,6 @@ pub(super) fn computed(from: &ViewDefinition, to: &ViewDefinition) -> BTreeSet<L
             Some(Computation::Derived(_)) | None => {
                 links.contains(&(key.name.to_string(), source.name.to_string()))
             }
-            Some(_) => true,
         });
         gives_key || from.id_features().into_iter().flatten().any(|id| *id == source.name)
     });

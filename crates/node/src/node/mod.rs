@@ -217,10 +217,12 @@ impl Node {
         self.tasks().work(|_| change(node)).await
     }
 
+    /// The replica of this node, for crates that propose commands themselves.
     pub fn replica(&self) -> &Replica {
         &self.inner.replica
     }
 
+    /// What the tasks of all sources have seen.
     pub fn observations(&self) -> &Observations {
         &self.inner.observations
     }

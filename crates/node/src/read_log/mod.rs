@@ -1,4 +1,4 @@
-//! Records who reads a governed project (`docs/audit-log.md`, `docs/formats/read-log.md`).
+//! Records who reads a governed project (`docs/audit/reads.md`, `docs/formats/read-log.md`).
 //!
 //! A scan is committed before it begins. Other reads are counted in a `buffer`, which a task takes every few seconds. Both become `rows`
 //! of the [two views](lineate_state::rows::ReadLog) of their project. The leader commits them (`writer`), and any node

@@ -42,7 +42,7 @@ use change::HistoryChange;
 pub use erased_keys::views_leaving_out_erased_keys;
 use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
-pub use queries::{ONLY_KEPT_ROWS, plan_queries, plan_queries_revising};
+pub use queries::{ONLY_KEPT_ROWS, plan_queries};
 use skipped::SkippedPeriods;
 pub use skipped::period_at_risk;
 use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};

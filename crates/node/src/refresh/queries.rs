@@ -25,21 +25,12 @@ use crate::{
 /// Begins a warning about a query that reaches beyond the retention of an input.
 pub const ONLY_KEPT_ROWS: &str = "the query sees only the last";
 
-/// Returns a definition file with the plans of its queries, ready to be planned or applied.
+/// Returns a definition file with the plans of its queries, ready to be planned or applied. Also returns what the query of each view
+/// probably does not mean as it is written.
 ///
 /// # Errors
 /// A query or one of its inputs is invalid, views read each other, or no executor can be started.
 pub async fn plan_queries(
-    node: &Node,
-    engine: &Arc<dyn SqlEngine>,
-    file: Definitions,
-) -> Result<Definitions> {
-    let revising = node.definitions().revising(false).await?;
-    Ok(plan_queries_revising(node, engine, file, revising).await?.0)
-}
-
-/// Like [`plan_queries`]. Also returns what the query of each view probably does not mean as it is written.
-pub async fn plan_queries_revising(
     node: &Node,
     engine: &Arc<dyn SqlEngine>,
     file: Definitions,
@@ -86,7 +77,7 @@ pub async fn plan_queries_revising(
             };
             QueryOutcome { named: found.named.clone(), plan }
         };
-        let planned = node.catalog().plan_queries_revising(&file, revising, plan_query)?;
+        let planned = node.catalog().plan_queries(&file, revising, plan_query)?;
         Ok((planned, warnings))
     };
     spawn_blocking(planning).await?

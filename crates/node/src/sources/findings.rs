@@ -11,7 +11,9 @@ use serde_json::{Map, Value, json};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LastingDoubt {
+    /// An erased key has a row after its erasure.
     ErasedEvent,
+    /// A change has lost to an earlier row of its key that has a later event time.
     HiddenRow,
     /// The watcher of files sets this one, too.
     BackdatedRow,
@@ -28,6 +30,7 @@ pub enum LastingDoubt {
 /// How far one partition of a topic of Debezium has come in the log of one database. Times are in microseconds. Since level 18.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct LogMark {
+    /// The partition of the topic.
     pub partition: i32,
     /// A hash of the names of the connector and the database.
     pub log: u32,
@@ -45,6 +48,7 @@ pub struct LogMark {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PositionFindings {
+    /// The doubts that the check of the source reports.
     pub doubts: BTreeSet<LastingDoubt>,
     /// When the first row expires that a comparison has stored under a later time than its own.
     pub restored_until: Option<i64>,
@@ -57,6 +61,7 @@ pub struct PositionFindings {
 }
 
 impl LastingDoubt {
+    /// What the check of a source with this origin says about the doubt.
     pub fn finding(self, origin: &Origin) -> &'static str {
         let is_topic = matches!(origin, Origin::Topic { .. });
         match self {
@@ -123,6 +128,7 @@ impl LastingDoubt {
 }
 
 impl PositionFindings {
+    /// The findings in a stored position. There are none without a position.
     pub fn at(position: Option<&SourcePosition>) -> Self {
         position.and_then(|position| serde_json::from_str(&position.state).ok()).unwrap_or_default()
     }

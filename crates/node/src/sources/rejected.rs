@@ -13,6 +13,7 @@ pub async fn read_point(node: &Node) -> Result<TimestampUs> {
     node.replica().commands.read_within(Freshness::default()).await
 }
 
+/// Counts the rejected messages of a view, as of a commit time.
 pub async fn count(node: &Node, project: &Name, view: &Name, up_to: TimestampUs) -> Result<u64> {
     let rejected = node.meta().read().catalog().rejected_versions(project, view).pop().cloned();
     let Some(rejected) = rejected else { return Ok(0) };

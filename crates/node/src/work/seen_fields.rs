@@ -198,6 +198,7 @@ fn key_of(view: &ViewDefinition, feature: &Name) -> u64 {
     fingerprint(name_in_data(view, feature))
 }
 
+/// Stands for the name of a field, so that the name itself need not be kept.
 pub fn fingerprint(name: &str) -> u64 {
     Hash::of(name.as_bytes()).as_bytes().first_chunk().map_or(0, |first| u64::from_le_bytes(*first))
 }

@@ -102,7 +102,9 @@ pub struct Pusher {
 /// A view version that gets the rows.
 #[derive(Clone)]
 pub struct Target {
+    /// The version that gets the rows.
     pub view: ViewDefinition,
+    /// Checks and converts batches for it.
     pub intake: Intake,
     /// `None` for the version that the caller named.
     pub earlier: Option<EarlierVersion>,
@@ -510,6 +512,7 @@ impl Pusher {
 }
 
 impl Target {
+    /// Prepares the conversion of batches for a receiver.
     pub fn of(replica: &Replica, receiver: Receiver, reading: &Reading, options: &FileOptions) -> Self {
         let Receiver { view, earlier, second_keys } = receiver;
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, reading);

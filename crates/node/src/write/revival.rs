@@ -26,10 +26,12 @@ impl RevivalPeriods {
         Self(periods.collect())
     }
 
+    /// Whether there is no such period.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Whether an event time lies in one of the periods.
     pub fn contains(&self, event_time: TimestampUs) -> bool {
         self.overlaps(event_time, event_time)
     }

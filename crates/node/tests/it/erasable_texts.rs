@@ -399,7 +399,9 @@ async fn hashed_records(node: &Node) -> Vec<(Hash, Commitment, Vec<Hash>)> {
         run: None,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     };
-    lineate_training::create(node, &tester(), request, Arc::new(|_| ())).await.expect("creates");
+    lineate_training::create(node, &tester(), request, Default::default(), Arc::new(|_| ()))
+        .await
+        .expect("creates");
     let records: Vec<Record> =
         node.meta().read().ledger().records().map(|record| record.expect("is read")).collect();
     let hashed = records.iter().filter_map(|record| {

@@ -113,7 +113,8 @@ pub(crate) async fn create_of(
             run: None,
             window_rows: limits::TRAINING_WINDOW_ROWS,
         };
-        let created = lineate_training::create(&node, &tester(), request, Arc::new(|_| ())).await;
+        let created =
+            lineate_training::create(&node, &tester(), request, Default::default(), Arc::new(|_| ())).await;
         let created = created.map_err(|error| match error {
             lineate_training::Error::Node(error) => error,
             error => Error::Internal(error.to_string()),

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 use lineate_harness::eventually_async;
-use lineate_node::{api::EntityKeys, sql::Query};
-use lineate_training::erase_rows;
+use lineate_node::{
+    api::{EntityKeys, ErasureTerm},
+    sql::Query,
+};
+use lineate_training::erase_entities;
 use lineate_types::{DurationUs, EntityKey, KeyValue, Principal, TimestampUs, VersionedName};
 use serde_json::{Value, json};
 
@@ -138,7 +141,17 @@ async fn an_erased_row_is_not_returned_while_the_hot_table_still_has_it() {
     let keys = EntityKeys::from([((name("shop"), name("item")), [key.clone()].into())]);
     let operator = Principal("local:operator".into());
     let erase = async {
-        erase_rows(node, &operator, keys, "a request".to_owned(), Arc::new(|_| ())).await.expect("erases");
+        erase_entities(
+            node,
+            None,
+            &operator,
+            keys,
+            ErasureTerm::Ordinary,
+            "a request".to_owned(),
+            Arc::new(|_| ()),
+        )
+        .await
+        .expect("erases");
     };
     let is_erased = || node.rows().read().history(view.history).is_some_and(|rows| rows.erased.is_some());
     let read = async {

@@ -46,15 +46,7 @@ impl Visibility {
         Ok(self.hiding(found))
     }
 
-    /// Like [`Self::with_late_changes`], given the keys and ranks that were read of each run.
-    ///
-    /// # Errors
-    /// A run cannot be read.
-    pub fn with_late_changes_in(&self, runs: &[&dyn RowSource], times: &[Arc<RunKeys>]) -> Result<Self> {
-        self.with_late_changes_among(runs, times, |_| true)
-    }
-
-    /// Like [`Self::with_late_changes_in`], for only some of the keys.
+    /// Like [`Self::with_late_changes`], for some of the keys, given the keys and ranks that were read of each run.
     pub(crate) fn with_late_changes_among(
         &self,
         runs: &[&dyn RowSource],

@@ -48,24 +48,12 @@ pub struct Winner {
     pub event_time: TimestampUs,
 }
 
-/// Reads what is needed of some runs, and returns the winner of every probe of a part of a spine, like [`match_runs`]. Keeps the keys
+/// Reads what is needed of some runs, and returns the winner of every probe of a part of a spine, like [`match_runs_in`]. Keeps the keys
 /// and times of one run at a time in memory.
 ///
 /// # Errors
 /// A run cannot be read.
 pub fn match_sources(
-    runs: &[Arc<dyn RowSource>],
-    part: &SpinePart<'_>,
-    visibility: &Visibility,
-) -> Result<Vec<Option<Winner>>> {
-    match_sources_in(RowOrder::Stored, runs, part, visibility)
-}
-
-/// Like [`match_sources`], in any order of rows. In another than the stored one, a later probe can get an earlier row of a run.
-///
-/// # Errors
-/// A run cannot be read.
-pub fn match_sources_in(
     order: RowOrder,
     runs: &[Arc<dyn RowSource>],
     part: &SpinePart<'_>,

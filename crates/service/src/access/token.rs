@@ -45,11 +45,6 @@ impl<'a> Token<'a> {
         Self { hash: Hash::of(password), is_cookie: false, text: signed.map(|text| text.to_owned().into()) }
     }
 
-    /// A token of which only the hash is known. It cannot be verified.
-    pub(crate) fn of_hash(hash: Hash) -> Self {
-        Self { hash, is_cookie: false, text: None }
-    }
-
     /// Its text, if it has the shape of a signed token.
     pub(crate) fn signed(&self) -> Option<&str> {
         self.text.as_deref().filter(|text| lineate_signin::is_signed(text))

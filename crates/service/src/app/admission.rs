@@ -64,21 +64,6 @@ impl App {
         Ok((token.map(|token| token.hash), callers))
     }
 
-    /// Checks that a sender may look features up, and returns an app with its caller. `token` is the hash of its token. A
-    /// signed token cannot be verified by its hash; [`Self::admit`] does that.
-    ///
-    /// # Errors
-    /// The caller is unknown, or lacks the role.
-    pub async fn admit_lookups(
-        &self,
-        token: Option<Hash>,
-        sender: Sender,
-        callers: Arc<Callers>,
-    ) -> Result<Self> {
-        let token = token.map(Token::of_hash);
-        self.admit_to(&routes::LOOKUP, token.as_ref(), sender, callers).await
-    }
-
     /// Those of some groups of an identity provider that have a grant, by their full names.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_node::{
     api::{DefinitionChanges, Intent, OnProgress, PlanGuard},
-    refresh::{ONLY_KEPT_ROWS, plan_queries_revising},
+    refresh::{ONLY_KEPT_ROWS, plan_queries},
 };
 use lineate_proto::v1::{
     ApplyRequest, Plan, PlanEvent,
@@ -101,7 +101,7 @@ impl Prepared {
             false => Revising::at(app.node().meta().read().level(), upgrade),
         };
         let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {
-            true => plan_queries_revising(app.node(), app.sql_engine().await?, read, revising).await?,
+            true => plan_queries(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
         };
         Ok(Self { app: app.clone(), requester, definitions, intent, revising, query_warnings })

@@ -24,7 +24,7 @@ pub use batch::get_batch;
 pub use columns::get_columns;
 pub use large::get_features_in_pieces;
 pub use reply::{PastLookup, without_features};
-pub use request::{STRICT, get_features, plan_of_request};
+pub use request::{STRICT, get_features};
 pub use table::{FeatureTable, SentEntities, TableLookup};
 
 /// Limits on the entities of one lookup.

@@ -63,14 +63,6 @@ pub(super) async fn answer(
     super::encoded(app, &plan, keys, time, reply).await
 }
 
-/// The plan that a message asks for.
-///
-/// # Errors
-/// There is no such service, or the caller lacks the role in its project.
-pub async fn plan_of_request(app: &App, request: &GetFeaturesRequest) -> Result<Arc<LookupPlan>> {
-    Ok(Planned::of_request(app, request).await?.plan)
-}
-
 /// Refuses a column that the service does not need.
 pub(super) fn check_strict(plan: &LookupPlan, schema: &Schema) -> Result<()> {
     let named = |field: &FieldRef| EntityColumn { name: field.name().clone(), values: None };

@@ -1,4 +1,4 @@
-//! Records the reads of governed projects under the name of their caller (`docs/audit-log.md`).
+//! Records the reads of governed projects under the name of their caller (`docs/audit/reads.md`).
 //!
 //! An operation records its read after it has checked the role, and before it opens a row. Queries in SQL are recorded by the query engine,
 //! which alone knows their tables.

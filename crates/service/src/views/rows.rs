@@ -176,9 +176,7 @@ impl ViewPart {
                 Some(whole) => Ok(rows.read_for_table(whole, range.buckets, &all, None, send)?),
                 None => Ok(rows.read(range.buckets, &all, None, send)?),
             },
-            Columns::Recorded => {
-                Ok(rows.read_recorded_of_upgraded(range.buckets, &loads, upgraded_until, send)?)
-            }
+            Columns::Recorded => Ok(rows.read_recorded(range.buckets, &loads, upgraded_until, send)?),
         }))
     }
 }

@@ -140,7 +140,9 @@ impl ScriptedStore {
             run: None,
             window_rows: limits::TRAINING_WINDOW_ROWS,
         };
-        lineate_training::create(&self.node, &system(), request, Arc::new(|_| ())).await.expect("is made");
+        lineate_training::create(&self.node, &system(), request, Default::default(), Arc::new(|_| ()))
+            .await
+            .expect("is made");
 
         let newest = self.node.records().dataset(&name("shop"), &"labels".parse().expect("a name"));
         let mut amounts = Vec::new();

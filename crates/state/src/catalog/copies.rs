@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 
 use lineate_types::{
-    Computation, EventCopy, EventIdentity, Feature, HistoryId, KeyColumn, Name, ServiceDefinition,
-    TimestampUs, ViewDefinition,
+    Computation, EventCopy, EventIdentity, Feature, HistoryId, KeyColumn, Name, TimestampUs, ViewDefinition,
 };
 
 use super::{
@@ -34,11 +33,6 @@ impl Catalog {
             .iter()
             .filter_map(|(history, since)| Some((self.copy_in(*history)?, *since)));
         copies.filter(|(copy, _)| self.is_read(copy))
-    }
-
-    /// Whether a service reads a copy that lacks events.
-    pub fn reads_incomplete_copy(&self, service: &ServiceDefinition) -> bool {
-        self.views_of(service).any(|view| self.incomplete_copies.contains_key(&view.read_history()))
     }
 
     /// The view version whose rows are found by the keys of a view: itself, or for aggregates their events or the copy of these.

@@ -39,7 +39,7 @@ pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
 pub use lost_digits::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
 pub use on_demand::{CheckExpression, CheckedExpression};
-pub use plan::{Change, ChangeKind, Note, Plan, PlanQuery, QueryOutcome, Resolved};
+pub use plan::{Change, ChangeKind, Note, Plan, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;
 pub use revisions::{ExpressionEngine, Reviewer, Revising};
 pub use shares::Share;

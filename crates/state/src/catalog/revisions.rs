@@ -35,8 +35,6 @@ pub struct Revising {
     pub latest: Revision,
     /// Whether existing names get it, too.
     pub upgrade: bool,
-    /// Whether all nodes can compare a snapshot of a table with its view.
-    pub can_mirror: bool,
 }
 
 /// What the catalog asks a query engine about an expression over some columns.
@@ -108,11 +106,11 @@ impl ExpressionEngine for OnlyCheck<'_> {
 
 impl Revising {
     /// For a store whose level is unknown.
-    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false, can_mirror: false };
+    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false };
 
     /// For a store of some level.
     pub fn at(level: Level, upgrade: bool) -> Self {
-        Self { latest: Self::latest_at(level), upgrade, can_mirror: level >= Level::FEEDS }
+        Self { latest: Self::latest_at(level), upgrade }
     }
 
     /// The latest revision that a store of some level accepts.

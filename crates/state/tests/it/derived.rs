@@ -7,14 +7,14 @@ use lineate_segment::segment::TimeRange;
 use lineate_state::{
     LoadId, Refusal,
     catalog::{
-        Catalog, QueryOutcome,
+        Catalog, QueryOutcome, Revising,
         authored::{QueryColumn, QueryPlan},
     },
     command::{Advance, Command, Define, Load, RefreshChange, RefreshPosition, Reply, ViewPosition},
     level::{Level, RaiseLevel},
 };
 use lineate_storage::kv::OrderedKv;
-use lineate_types::{DataType, HistoryId, Name, TimestampUs, ViewId};
+use lineate_types::{DataType, HistoryId, Name, Revision, TimestampUs, ViewId};
 use serde_json::json;
 
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
 /// The id and the history of the derived view.
 const DERIVED: u32 = 3;
 
-fn plan_query(catalog: &Catalog, _: &Name, _: &str) -> QueryOutcome {
+fn plan_query(catalog: &Catalog, _: &Name, _: &str, _: Revision) -> QueryOutcome {
     let one = catalog.view_by_id(ViewId(1)).expect("defined").clone();
     let column = |name: &str, data_type| QueryColumn {
         name: name.to_owned(),
@@ -41,7 +41,9 @@ fn define(host: &mut Host) -> Reply {
     let refresh = json!({"every": "1d", "since": "2026-01-01"});
     let view = json!({"name": "d", "entity": "thing", "sql": "SELECT id, x FROM one", "refresh": refresh});
     let catalog = host.store.meta.catalog();
-    let file = catalog.plan_queries(&read(json!({"project": "p", "views": [view]})), &plan_query);
+    let file = read(json!({"project": "p", "views": [view]}));
+    let revising = Revising::at(Level::FIRST, false);
+    let file = catalog.plan_queries(&file, revising, plan_query);
     let plan = catalog.plan(&file.expect("valid")).expect("valid");
     let (catalog_version, resolved) = (plan.catalog_version, plan.resolved);
     host.apply(Command::Define(Define { catalog_version, resolved, assertions: vec![] }))

@@ -12,7 +12,7 @@ use arrow::{
 use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
     late_changes::LateChanges,
-    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources_in},
+    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
     run::{RowSource, batch_bytes},
     versions::RowOrder,
 };
@@ -134,7 +134,7 @@ pub(super) fn match_runs(
         return Ok((vec![RunMatches { run, rows: (0..labels.len() as u32).collect(), labels }], found));
     }
     let order = RowOrder::of(&plan.view);
-    let winners = match_sources_in(order, runs, part, visibility)?;
+    let winners = match_sources(order, runs, part, visibility)?;
     let of_run = |run: &Arc<dyn RowSource>| RunMatches {
         run: MatchedRun::Stored(run.clone()),
         rows: Vec::new(),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use lineate_node::HistoryRuns;
 use lineate_segment::{
     Rank,
-    matcher::{Outcome, SpinePart, Visibility, Winner, match_sources_in},
+    matcher::{Outcome, SpinePart, Visibility, Winner, match_sources},
     run::WantedTimes,
     versions::RowOrder,
 };
@@ -25,7 +25,7 @@ pub(super) fn find(
     probes: &SpinePart<'_>,
     visibility: &Visibility,
 ) -> Result<Vec<Option<Winner>>> {
-    Ok(match_sources_in(RowOrder::of(view), runs, probes, visibility)?)
+    Ok(match_sources(RowOrder::of(view), runs, probes, visibility)?)
 }
 
 /// Calls `used` for each winner that has not expired. An expired tombstone hides only rows that have expired, too.

@@ -2,11 +2,11 @@
 
 use arrow::util::display::array_value_to_string;
 use lineate_node::{Node, api::Freshness};
-use lineate_training::{Corrections, DatasetRows, erase_rows, recall, verify};
+use lineate_training::{Corrections, DatasetRows, recall, verify};
 use lineate_types::{EntityKey, KeyValue, TimestampUs, VersionedName};
 use serde_json::json;
 
-use crate::store::{create_named, ingest, open, quiet, tester};
+use crate::store::{create_named, erase_rows, ingest, open, quiet, tester};
 
 /// Card `c` has no home, and `d` no row.
 const LABELS: &str = "event_timestamp,card_id\n2020-01-01T12:00:00Z,a\n2020-01-01T12:00:00Z,b\n\

@@ -72,7 +72,8 @@ async fn disconnected_caller_leaves_a_complete_set_or_nothing() {
         let wanted = request(&node, "delays", "delay_model", &spine).await;
         let (progress, reached) = after_steps(steps);
         let tester = tester();
-        let mut making = Box::pin(lineate_training::create(&node, &tester, wanted, progress));
+        let mut making =
+            Box::pin(lineate_training::create(&node, &tester, wanted, Default::default(), progress));
         let cut = async {
             reached.notified().await;
             tokio::time::sleep(Duration::from_millis(millis)).await;

@@ -98,7 +98,8 @@ async fn create(node: &Node, directory: &Path, mode: MatchMode) -> Vec<Hash> {
         run: None,
         window_rows: limits::TRAINING_WINDOW_ROWS,
     };
-    let report = lineate_training::create(node, &tester(), request, quiet()).await.expect("joins");
+    let report =
+        lineate_training::create(node, &tester(), request, Default::default(), quiet()).await.expect("joins");
     assert_eq!(report.draft.rows, LABELS);
     column_hashes(node, &report.draft)
 }

@@ -15,13 +15,13 @@ use lineate_node::{
 use lineate_state::meta::DatasetState;
 use lineate_training::{
     DatasetFile, DatasetReport, DatasetRequest, DatasetRows, Error, JoinedPart, PartsRequest, PartsToCommit,
-    Result, Targets, Ticket, begin_parts, commit_parts, erase_rows, join_part, list_parts, plan_erasure,
-    verify, verify_part,
+    Result, Targets, Ticket, begin_parts, commit_parts, join_part, list_parts, plan_erasure, verify,
+    verify_part,
 };
 use lineate_types::{EntityKey, Hash, KeyValue, Requester, VersionedName, limits};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 
-use crate::store::{definitions, ingest, open, quiet, tester, upload};
+use crate::store::{definitions, erase_rows, ingest, open, quiet, tester, upload};
 
 const WEATHER: &str = r#"
 {"origin":"JFK","event_timestamp":"2013-06-01T10:00:00Z","created_timestamp":"2013-06-01T10:15:00Z","temp":20.5,"wind_dir":180}

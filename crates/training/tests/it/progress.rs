@@ -65,7 +65,9 @@ async fn loads_training_sets_and_recalls_report_progress() {
     let mut wanted = request(&node, "delays", "delay_model", &spine).await;
     wanted.window_rows = 1;
     let (progress, steps) = recorder();
-    let made = lineate_training::create(&node, &tester(), wanted, progress).await.expect("makes");
+    let made = lineate_training::create(&node, &tester(), wanted, Default::default(), progress)
+        .await
+        .expect("makes");
     assert_eq!(
         phases(&steps),
         ["taking a snapshot", "storing the spine", "joining and storing", "recording"]

@@ -47,7 +47,9 @@ async fn training_set_may_not_use_the_disk_reserve() {
         disk.0.store(u64::MAX, Ordering::SeqCst);
         let request = crate::store::request(&node, "delays", "delay_model", &spine).await;
         disk.0.store(looks, Ordering::SeqCst);
-        let made = lineate_training::create(&node, &tester(), request, crate::store::quiet()).await;
+        let made =
+            lineate_training::create(&node, &tester(), request, Default::default(), crate::store::quiet())
+                .await;
         disk.0.store(u64::MAX, Ordering::SeqCst);
         let Err(refused) = made else { break };
         assert_eq!(refused.kind(), ErrorKind::ResourceExhausted, "after {looks} looks: {refused}");

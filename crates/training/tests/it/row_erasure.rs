@@ -8,15 +8,16 @@ use lineate_node::{
     api::{EntityKeys, ErasureTerm, Notice, OnProgress, Progress, RowsOfView},
 };
 use lineate_training::{
-    DatasetRequest, DatasetRows, Error, RowsOfDataset, RowsOfKeys, count_rows, erase_rows,
-    finish_row_erasures, plan_erasure, verify,
+    DatasetRequest, DatasetRows, Error, RowsOfDataset, RowsOfKeys, finish_row_erasures, plan_erasure, verify,
 };
 use lineate_types::{EntityKey, KeyValue, Requester, VersionedName};
 use serde_json::json;
 
 use crate::{
     progress::recorder,
-    store::{create, create_named, definitions, ingest, open, quiet, request, tester},
+    store::{
+        count_rows, create, create_named, definitions, erase_rows, ingest, open, quiet, request, tester,
+    },
 };
 
 const WEATHER: &str = r#"

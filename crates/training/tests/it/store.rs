@@ -6,10 +6,10 @@ use bytes::Bytes;
 use lineate_ledger::Commitment;
 use lineate_node::{
     DiskSpace, Node, SystemClock, SystemDisk,
-    api::{LoadFile, LoadReport, LoadRequest, OnProgress, Options},
+    api::{EntityKeys, ErasureTerm, LoadFile, LoadReport, LoadRequest, OnProgress, Options},
 };
 use lineate_state::{catalog::authored::Definitions, command::CreateDataset};
-use lineate_training::{DatasetReport, DatasetRequest, Result};
+use lineate_training::{DatasetReport, DatasetRequest, Result, RowsOfKeys, erase_entities, plan_erasure};
 use lineate_types::{Hash, MatchMode, Principal, TimestampUs, limits};
 use serde_json::json;
 
@@ -19,6 +19,22 @@ pub(crate) fn tester() -> Principal {
 
 pub(crate) fn quiet() -> OnProgress {
     Arc::new(|_| ())
+}
+
+/// Returns what an ordinary erasure of some keys would erase.
+pub(crate) async fn count_rows(node: &Node, keys: EntityKeys, progress: OnProgress) -> Result<RowsOfKeys> {
+    Ok(plan_erasure(node, None, keys, ErasureTerm::Ordinary, progress).await?.rows)
+}
+
+/// Erases some keys in the ordinary way, and returns what was erased.
+pub(crate) async fn erase_rows(
+    node: &Node,
+    principal: &Principal,
+    keys: EntityKeys,
+    order: String,
+    progress: OnProgress,
+) -> Result<RowsOfKeys> {
+    Ok(erase_entities(node, None, principal, keys, ErasureTerm::Ordinary, order, progress).await?.rows)
 }
 
 /// Weather by airport, with a created time and a TTL. The service uses the view twice, with different keys.
@@ -95,7 +111,7 @@ pub(crate) async fn create_named(
     snapshot: Option<TimestampUs>,
 ) -> Result<DatasetReport> {
     let request = DatasetRequest { mode, snapshot, ..request(node, name, service, spine).await };
-    lineate_training::create(node, &tester(), request, quiet()).await
+    lineate_training::create(node, &tester(), request, Default::default(), quiet()).await
 }
 
 /// Returns a request for a training set in the default mode, with the current snapshot.

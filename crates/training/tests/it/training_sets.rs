@@ -236,13 +236,15 @@ async fn training_set_does_not_depend_on_the_window_size() {
         writeln!(spine, "{time},{origin},{dest},{row}").expect("memory");
     }
     let whole = request(&node, "delays", "delay_model", &spine).await;
-    let whole = lineate_training::create(&node, &tester(), whole, quiet()).await.expect("joins");
+    let whole =
+        lineate_training::create(&node, &tester(), whole, Default::default(), quiet()).await.expect("joins");
     let parts = DatasetRequest {
         window_rows: 1,
         snapshot: Some(whole.draft.snapshot),
         ..request(&node, "delays", "delay_model", &spine).await
     };
-    let parts = lineate_training::create(&node, &tester(), parts, quiet()).await.expect("joins");
+    let parts =
+        lineate_training::create(&node, &tester(), parts, Default::default(), quiet()).await.expect("joins");
     assert_eq!(parts.draft.rows, 150_000);
     assert_eq!(column_hashes(&node, &parts.draft), column_hashes(&node, &whole.draft));
     assert_eq!(parts.draft.matches, whole.draft.matches);

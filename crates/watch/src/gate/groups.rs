@@ -9,13 +9,10 @@ use arrow::{
     row::{RowConverter, SortField},
 };
 use lineate_statistics::Kind;
-use lineate_types::Hash;
+use lineate_types::{Hash, limits::TEST_SET_GROUPS};
 
 use super::test_rows::{TestRows, position_of};
 use crate::{Result, invalid, unreadable};
-
-/// The most groups of a test set. Each takes about 100 bytes, however long its value is.
-const MOST_GROUPS: usize = 2_000_000;
 
 /// The groups of the rows that have a label.
 pub(super) struct Groups {
@@ -117,9 +114,9 @@ fn visit_ids(rows: &TestRows, name: &str, mut visit: impl FnMut(Option<Hash>) ->
 }
 
 fn check_count(name: &str, groups: usize) -> Result<()> {
-    if groups > MOST_GROUPS {
+    if groups > TEST_SET_GROUPS {
         return Err(invalid(format!(
-            "`{name}` makes more than {MOST_GROUPS} groups; test on a sample of them"
+            "`{name}` makes more than {TEST_SET_GROUPS} groups; test on a sample of them"
         )));
     }
     Ok(())

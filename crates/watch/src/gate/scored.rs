@@ -25,8 +25,6 @@ use crate::{
 
 /// The name of the slice with all rows.
 pub(super) const ALL_ROWS: &str = "(all rows)";
-/// The most rows of a test set. Each takes about 50 bytes, and 4 for each of its slices.
-pub(super) const MOST_ROWS: u64 = 10_000_000;
 /// A column with at most so many numbers has a slice for each. Others have deciles.
 const FEW_NUMBERS: usize = 10;
 

@@ -7,7 +7,7 @@ use flate2::{Compression, write::GzEncoder};
 use lineate_harness::fuzz::Target;
 use lineate_intake::{
     SpineIntake,
-    infer::{Known, Role, infer_with},
+    infer::{Known, Role, infer},
 };
 use lineate_types::{Feature, FileOptions, KeyColumn, KeyType, ViewDefinition};
 use serde_json::json;
@@ -97,7 +97,7 @@ fn packed(text: &str, choice: u8) -> Vec<u8> {
 /// The view that is inferred from a file reads it.
 fn check_inferred(input: &Input<'_>) -> Result<(), String> {
     let (inferred, findings) =
-        infer_with(&[file(input.bytes)], &Known::default(), &input.options, &|_| ()).map_err(refusal)?;
+        infer(&[file(input.bytes)], &Known::default(), &input.options, &|_| ()).map_err(refusal)?;
     let naive_times_are_utc = inferred.has_naive_times;
     let mut view =
         ViewDefinition { keys: Vec::new(), created_time: None, naive_times_are_utc, ..weather(&[]) };

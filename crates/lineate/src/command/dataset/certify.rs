@@ -147,8 +147,7 @@ pub(crate) async fn run(
     let is_joined = |one: &corrected::Corrected<'_>| matches!(one.origin, corrected::Origin::Joined(_));
     let needs_join = !corrected.is_empty()
         && !corrected::columns(client, &project, &service, &is_joined).await?.is_empty();
-    let Rehearsal { were_rows_hashed, equal } =
-        rehearse(client, &dataset, needs_join).await?.map_err(refusal)?;
+    let equal = rehearse(client, &dataset, needs_join).await?.map_err(refusal)?;
     if client.show_dataset(&dataset).await?.files != files {
         return Err(refusal("an erasure has changed it meanwhile".to_owned()));
     }
@@ -171,7 +170,6 @@ pub(crate) async fn run(
         corrected,
         not_recomputed,
         was_clock_ahead,
-        were_rows_hashed,
         gaps: evidence.accepted_gaps(),
         elapsed,
     };
@@ -214,30 +212,20 @@ async fn corrected_columns(
     Ok(columns)
 }
 
-/// What the server has confirmed.
-struct Rehearsal {
-    /// Whether it has hashed the rows, which an older one cannot.
-    were_rows_hashed: bool,
-    /// The on-demand features that have the same values without corrections, if it was asked for them.
-    equal: Vec<String>,
-}
-
-/// Has the server do what the checker will do: hash the rows, and compute the values from them. The inner error says what differs.
+/// Has the server do what the checker will do: hash the rows, and compute the values from them. Returns the on-demand features that have
+/// the same values without corrections, if it was asked for them. The inner error says what differs.
 async fn rehearse(
     client: &Client,
     dataset: &str,
     without_corrections: bool,
-) -> Result<Result<Rehearsal, String>, Error> {
+) -> Result<Result<Vec<String>, String>, Error> {
     let mut bar = Bar::new();
     let hashed = client.check_row_hashes(dataset, |progress| bar.show(&progress)).await?;
-    let were_rows_hashed = hashed.is_some();
-    if let Some(problem) = hashed.and_then(|hashed| hashed.problems.into_iter().next()) {
+    if let Some(problem) = hashed.problems.into_iter().next() {
         return Ok(Err(problem));
     }
     match client.verify_dataset_with(dataset, without_corrections, |progress| bar.show(&progress)).await {
-        Ok(report) if report.verified => {
-            Ok(Ok(Rehearsal { were_rows_hashed, equal: report.equal_without_corrections }))
-        }
+        Ok(report) if report.verified => Ok(Ok(report.equal_without_corrections)),
         Ok(_) => Ok(Err(format!(
             "its files or a repeated join differ from its record; `lineate dataset verify {dataset}` says how"
         ))),
@@ -368,8 +356,6 @@ struct Certified {
     not_recomputed: Vec<String>,
     /// Whether commit times that it can depend on were corrected.
     was_clock_ahead: bool,
-    /// Whether the server has compared the rows of the views with their hashes.
-    were_rows_hashed: bool,
     /// The views whose sources went on after a gap, and when that was accepted.
     gaps: Vec<(String, TimestampUs)>,
     elapsed: Duration,
@@ -403,9 +389,6 @@ impl Report for Certified {
                 "it lacks the store's corrections to SQL, so these columns are not recomputed: {columns}"
             ));
         }
-        if !self.were_rows_hashed {
-            page.note("this server is too old to compare the rows with their hashes, so only the script does: run it");
-        }
         for (view, time) in &self.gaps {
             page.note(&format!(
                 "{view} may lack or repeat rows, because a gap in its source was accepted at {time}"
@@ -429,7 +412,8 @@ impl Report for Certified {
             "corrected_columns": corrected,
             "not_recomputed_columns": not_recomputed,
             "corrected_clock": was_clock_ahead,
-            "rows_hashed": self.were_rows_hashed,
+            // There is no certificate unless the server has compared the rows with their hashes.
+            "rows_hashed": true,
             "accepted_gaps": gaps.collect::<Vec<Value>>(),
         })
     }
@@ -438,28 +422,6 @@ impl Report for Certified {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rows_that_an_older_server_has_not_hashed_are_mentioned() {
-        for were_rows_hashed in [true, false] {
-            let report = Certified {
-                dataset: "shop/churn@v1".to_owned(),
-                directory: "churn".into(),
-                rows: 4,
-                views: Vec::new(),
-                corrected: Vec::new(),
-                not_recomputed: Vec::new(),
-                was_clock_ahead: false,
-                were_rows_hashed,
-                gaps: Vec::new(),
-                elapsed: Duration::ZERO,
-            };
-            let mut page = Page::default();
-            report.text(&mut page);
-            assert_eq!(page.as_str().contains("too old to compare the rows"), !were_rows_hashed);
-            assert_eq!(report.json().get("rows_hashed"), Some(&json!(were_rows_hashed)));
-        }
-    }
 
     #[test]
     fn every_package_that_the_script_imports_is_named() {

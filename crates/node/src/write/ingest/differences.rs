@@ -23,6 +23,7 @@ use crate::{
 pub struct UploadedTable {
     /// The version that was asked for.
     pub view: ViewDefinition,
+    /// The versions that get the rows.
     pub receivers: Vec<Receiver>,
     sources: Sources,
     run: Option<Hash>,

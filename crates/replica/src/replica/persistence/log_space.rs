@@ -98,19 +98,11 @@ impl LogSpace {
     }
 
     /// Call this when a backup is complete that has the log up to the index `end`. Removes the files that were kept for it, and lets
-    /// [`Self::cut_backed_up`] truncate the log.
-    ///
-    /// # Errors
-    /// A file cannot be removed.
-    pub async fn release_backed_up(&self, replica: &Replica, end: u64) -> Result<()> {
-        self.release_for_target(replica, None, end).await
-    }
-
-    /// Like [`Self::release_backed_up`], but keeps what other targets need. The target had the log up to `previous_end`.
+    /// [`Self::cut_backed_up`] truncate the log, except for what other targets need. This target had the log up to `previous_end`.
     ///
     /// # Errors
     /// A file cannot be written or removed.
-    pub async fn release_for_target(
+    pub async fn release_backed_up(
         &self,
         replica: &Replica,
         previous_end: Option<u64>,

@@ -11,7 +11,7 @@ use arrow::{
 };
 use lineate_segment::{
     Segment,
-    matcher::{Candidate, Outcome, Spine, Visibility, find, match_runs, match_sources, match_sources_in},
+    matcher::{Candidate, Outcome, Spine, Visibility, find, match_runs, match_sources},
     merge::{Scan, ScannedKeys, merge_runs},
     run::{KeyRef, OpenRun, RowSource, RunKeys, SortedRun, WantedTimes},
     schema::ViewSchema,
@@ -323,7 +323,7 @@ proptest! {
         let runs: Vec<Arc<dyn RowSource>> =
             case.segments(&blobs).into_iter().map(|run| Arc::new(run) as _).collect();
         let spine = Spine::new(&case.keys(), &case.times()).expect("as many times as keys");
-        let winners = match_sources_in(RowOrder::Events, &runs, &spine.whole(), &case.visibility());
+        let winners = match_sources(RowOrder::Events, &runs, &spine.whole(), &case.visibility());
         for Commit { time, rows } in &mut case.commits {
             rows.iter_mut().for_each(|row| row.created_time = row.created_time.or(Some(*time)));
         }
@@ -349,7 +349,7 @@ proptest! {
         let spine = Spine::new(&case.keys(), &case.times()).expect("as many times as keys");
         for part in [spine.whole(), spine.buckets(0..middle)] {
             prop_assert_eq!(
-                match_sources(&segments, &part, &visibility).expect("readable"),
+                match_sources(RowOrder::Stored, &segments, &part, &visibility).expect("readable"),
                 match_runs(keys.iter().map(AsRef::as_ref), &part, &visibility)
             );
         }
@@ -536,7 +536,8 @@ fn segments_are_read_only_for_keys_that_they_can_answer() {
         let keys: Vec<Option<EntityKey>> = labels.iter().map(|(origin, _)| Some(key(origin, 1))).collect();
         let times: Vec<TimestampUs> = labels.iter().map(|(_, time)| TimestampUs(*time)).collect();
         let spine = Spine::new(&keys, &times).expect("as many times as keys");
-        let winners = match_sources(&sources, &spine.whole(), &visibility(MatchMode::Event));
+        let winners =
+            match_sources(RowOrder::Stored, &sources, &spine.whole(), &visibility(MatchMode::Event));
         let winners = winners.expect("readable").into_iter().flatten();
         let mut found: Vec<i64> = winners.map(|winner| winner.event_time.0).collect();
         found.sort_unstable();

@@ -39,7 +39,7 @@ use super::{
     watches::{Watch, WatchChange},
 };
 use crate::{Error, level::Level};
-pub use queries::{PlanQuery, QueryOutcome};
+pub use queries::QueryOutcome;
 
 /// The effect of applying a definition file.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,9 +17,6 @@ use crate::{
     },
 };
 
-/// Plans a query over the views of a project in a catalog.
-pub type PlanQuery<'a> = dyn Fn(&Catalog, &Name, &str) -> QueryOutcome + 'a;
-
 /// What a query engine says about a query.
 #[derive(Debug)]
 pub struct QueryOutcome {
@@ -31,17 +28,11 @@ pub struct QueryOutcome {
 
 impl Catalog {
     /// Returns a file in which each derived view has the plan of its query, and comes after its inputs. [`Self::plan_with`] needs that.
+    /// `plan_query` gets the name and the revision of each view.
     ///
     /// # Errors
     /// A query or one of its inputs is invalid, or views read each other.
-    pub fn plan_queries(&self, file: &Definitions, plan_query: &PlanQuery<'_>) -> Result<Definitions, Error> {
-        self.plan_queries_revising(file, Revising::AT_ANY_LEVEL, |catalog, _, sql, _| {
-            plan_query(catalog, &file.project, sql)
-        })
-    }
-
-    /// Like [`Self::plan_queries`], for a store whose level is known. `plan_query` gets the name and the revision of each view.
-    pub fn plan_queries_revising(
+    pub fn plan_queries(
         &self,
         file: &Definitions,
         revising: Revising,

@@ -32,8 +32,8 @@ impl Planner<'_> {
             let of_conditions = self.warning_about_conditions(&source);
             let of_changes = source_changes::warnings(view, &source, written.known.is_some());
             let outdated = source.stores_whole_snapshots().then(|| {
-                "each period stores all rows again, even unchanged ones; once all nodes have release 0.15, `lineate apply --upgrade` makes \
-                 it store only the differences"
+                "each period stores all rows again, even unchanged ones; `lineate apply --upgrade` makes it store only the \
+                 differences"
                     .to_owned()
             });
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
@@ -135,8 +135,8 @@ impl Planner<'_> {
         }
         let mirrors = match self.before.source(&self.project, &source.view) {
             Some(earlier) if earlier.changes == Some(Changes::Mirror) => true,
-            Some(earlier) if leaves_choice(earlier) => self.revising.can_mirror && self.revising.upgrade,
-            _ => self.revising.can_mirror,
+            Some(earlier) if leaves_choice(earlier) => self.revising.upgrade,
+            _ => true,
         };
         Source { changes: mirrors.then_some(Changes::Mirror), ..source }
     }

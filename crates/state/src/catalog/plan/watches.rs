@@ -20,8 +20,7 @@ use crate::{
 const RULES: usize = 64;
 const EXPECTATIONS: usize = 16;
 const SLICES: usize = 8;
-/// The most approvers of a gate, and the most bytes of the name of a user or group among them.
-const APPROVERS: usize = 32;
+/// The most bytes of the name of a user or group among the approvers of a gate.
 const APPROVER_BYTES: usize = 512;
 const SECOND: DurationUs = DurationUs(1_000_000);
 const HOUR: DurationUs = DurationUs(3_600 * SECOND.0);
@@ -395,7 +394,7 @@ fn approvers(gate: &authored::Gate) -> Result<Vec<Hash>, Error> {
             "`approvers` is empty; name one, or leave it out to need no approval".into(),
         ));
     }
-    check_limit("approvers", names.len(), APPROVERS)?;
+    check_limit("approvers", names.len(), limits::APPROVERS)?;
     match names.iter().find(|name| !is_approver(name)) {
         Some(name) => Err(Error::Invalid(format!(
             "`{name}` cannot be an approver; name a caller as in `lineate access grant`, `user:PROVIDER:SUB` or `group:PROVIDER:GROUP`"

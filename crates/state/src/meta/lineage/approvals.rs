@@ -1,4 +1,4 @@
-//! Approvals for an alias, and the rule of four eyes (`docs/promotion-gates.md`). Since level 12.
+//! Approvals for an alias, and the rule of four eyes (`docs/models/gates.md`). Since level 12.
 //!
 //! People and groups are their agents here. No message has a name, because sessions keep the replies of commands.
 

@@ -25,7 +25,7 @@ use lineate_node::{
     expressions::{CompiledExpression, Expression},
 };
 use lineate_state::command::WithdrawnRows;
-use lineate_training::{DatasetRows, erase_rows, verify};
+use lineate_training::{DatasetRows, verify};
 use lineate_types::{
     DataType, DurationUs, EntityKey, HistoryId, KeyValue, MatchMode, PastTime, TimestampUs, limits,
 };
@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::brute::{self, Cell, Feature, HOME_TTL, Identity, Moment, Row};
-use crate::store::{create_named, quiet, tester, upload};
+use crate::store::{create_named, erase_rows, quiet, tester, upload};
 
 /// When the store begins.
 pub(super) const START: i64 = 1_800_000_000_000_000;
