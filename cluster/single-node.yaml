@@ -11,7 +11,7 @@ allowed_hosts: []             # names by which clients reach it before the first
 log_bytes: 256MiB             # size of the Raft log at which it is truncated
 keep_for_backups: 1d          # how long the log and merged files are kept for the next backup
 # training_set_retention: 90d # older training sets lose their rows; see docs/removing-data.md
-protect_records: true         # guards gated aliases and the results of checks; see docs/promotion-gates.md
+protect_records: true         # guards gated aliases and the results of checks; see docs/models/gates.md
 
 bounds:
   connections: 4096
@@ -20,7 +20,7 @@ bounds:
   query_timeout: 1h           # how long a query in SQL may take
   drain_timeout: 20s          # how long requests in flight may take during shutdown
 
-# signing: {keys: [/etc/lineate/signing.pem]}       # signs checkpoints of the ledger; see docs/evidence.md
+# signing: {keys: [/etc/lineate/signing.pem]}       # signs checkpoints of the ledger; see docs/audit/evidence.md
 # objects: {url: "s3://bucket/lineate", after: 30d, cache_bytes: 1GiB}   # where old files go; see docs/object-stores.md
 # connections: [{name: lake, projects: [shop], url: "s3://company/features"}]   # what views may read; see docs/sources.md
 
