@@ -64,7 +64,7 @@ pub fn refuse(is_grpc: bool, error: &Error) -> Response {
         return response;
     }
     if matches!(error, Error::NoRoute) {
-        // By the empty message, clients recognize a server that is too old for a method.
+        // By the empty message, clients recognize a method that the server does not know.
         return tonic::Status::unimplemented("").into_http();
     }
     let detail = error.detail();

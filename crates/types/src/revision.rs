@@ -3,7 +3,8 @@
 //! Correcting a wrong result changes the inputs of live models, and stored training sets would no longer verify. So a correction belongs to
 //! a new revision, and a definition keeps its revision until it is upgraded.
 //!
-//! Invariant: only the table in this file says how revisions differ. [`Revision`] has no order, so other code asks for a named property.
+//! Invariant: only the table in this file says how revisions differ. [`Revision`] has no order, so other code asks for a named property. The
+//! scripts of a certificate run without this program, so `added_sql.py` repeats the rows that they need.
 
 use std::fmt;
 

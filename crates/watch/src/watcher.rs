@@ -232,10 +232,6 @@ impl Watcher {
 
     /// Whether a result depends on a source which has not been reached, and for only a short time. Its check stays due.
     fn is_starting(&self, node: &Node, result: &CheckResult) -> bool {
-        // A leader of an earlier release does not say what it has listed, so the result of a follower must not replace its own.
-        if freshness::is_premature(result) && !node.health().log().leads {
-            return true;
-        }
         let (key, term) = ((result.project.clone(), result.check.clone()), node.health().log().term);
         let mut schedule = self.lock();
         let known = schedule.unreached.remove(&key).filter(|(of_term, _)| *of_term == term);

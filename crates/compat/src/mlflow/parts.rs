@@ -121,7 +121,7 @@ pub(super) async fn write(app: &Scope, path: &str, replaced: Option<Hash>, body:
     if !part.is_empty() {
         upload.add(part).await?;
     }
-    // Earlier releases only know the first form.
+    // The short form suffices if the id of the upload names exactly these parts.
     if app.named(&of_upload(&upload.id)).await? == upload.records {
         return Ok(json!({"path": path, "bytes": bytes, "upload": upload.id}));
     }

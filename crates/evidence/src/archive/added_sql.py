@@ -27,6 +27,22 @@ import pyarrow as pa
 DAY_US = 86_400_000_000
 EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.timezone.utc)
 
+# The first revision with each property on which these scripts depend. The names are those of the store's own table.
+PROPERTIES = {
+    "corrects_sql": 2,
+    "ranks_undated_events_by_commit": 2,
+    "breaks_ties_by_value": 2,
+    "compares_text_as_numbers": 6,
+    "dates_late_changes": 6,
+    "ranks_undated_rows_by_commit": 6,
+    "moves_corrected_events": 6,
+}
+
+
+def has_property(revision: int, name: str) -> bool:
+    return revision >= PROPERTIES[name]
+
+
 # Times, as microseconds
 
 UNITS_US = {"day": DAY_US, "hour": 3_600_000_000, "minute": 60_000_000, "second": 1_000_000}
@@ -548,7 +564,8 @@ class Translator:
         while key := self.next_key():
             is_operand = key not in KEYWORDS and re.match(r"""[\w'"`$(\[{]|\.[0-9]""", key)
             sql += self.product() if is_operand else self.take()
-        return compare_as_numbers(sql, self.columns) if self.revision >= 6 else sql
+        is_corrected = has_property(self.revision, "compares_text_as_numbers")
+        return compare_as_numbers(sql, self.columns) if is_corrected else sql
 
     def product(self) -> str:
         sql = self.factor()
@@ -713,5 +730,5 @@ def translated(expression: str, columns: tuple[pa.Field, ...], revision: int) ->
 
 def evaluate(rows: pa.Table, expression: str, revision: int) -> pa.ChunkedArray:
     """The values of an expression. It fails if one row does. The first revision has no additions or corrections."""
-    sql = translated(expression, tuple(rows.schema), revision) if revision > 1 else expression
+    sql = translated(expression, tuple(rows.schema), revision) if has_property(revision, "corrects_sql") else expression
     return planned(rows, sql).to_arrow_table()["value"]

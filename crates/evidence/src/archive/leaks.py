@@ -38,6 +38,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import verify
 import windows
+from added_sql import has_property
 from cryptography.exceptions import InvalidSignature
 from hashes import KEYS, column_hash, table_hash, type_text
 from verify import expect
@@ -337,7 +338,7 @@ def with_late_changes(evidence: Evidence, view: list, rows: pa.Table, revision: 
     source = (optional(view, 11) or {}).get(view[6], "")
     delay = re.fullmatch(rf"{view[5]} \+ ((\d+[a-z]+)+)", source)
     kind, details = optional(view, 13) or (0, [[]])
-    if revision >= 6 and delay and kind == 0 and not optional(view, 15):
+    if has_property(revision, "dates_late_changes") and delay and kind == 0 and not optional(view, 15):
         identifying = [*(key for key, _ in view[4]), *details[0]]
         ids = {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
         times = {name: rows[column].cast(pa.int64()) for name, column in [("event", view[5]), ("created", view[6]), ("committed", "__commit_time")]}
@@ -367,7 +368,7 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
     names = ", ".join(quoted(key) for key, _ in keys)
     is_expired = f"event < {time} - to_microseconds({view[7]})" if view[7] is not None else "false"
     same = " AND ".join(f"labels.{quoted(column)} = newest.{quoted(key)}" for key, column in keys)
-    ranks_by_commit = revision(view) > 1 if optional(view, 13) else revision(view) >= 6 and not optional(view, 15)
+    ranks_by_commit = has_property(revision(view), "ranks_undated_events_by_commit") if optional(view, 13) else has_property(revision(view), "ranks_undated_rows_by_commit") and not optional(view, 15)
     order = "coalesce(created, committed)" if ranks_by_commit else "created NULLS FIRST"
     with duckdb.connect() as db:
         db.register("labels", numbered(labels, "__label"))
@@ -424,7 +425,7 @@ class Events:
         kind, details = view[13]
         expect(kind in (0, 1), f"the identity of {view[1]} is newer than this script")
         identifying = [*(key for key, _ in view[4]), *details[0]] if kind == 0 else ["__row"]
-        if self.revision < 6:
+        if not has_property(self.revision, "moves_corrected_events"):
             # Versions with different second keys are different events.
             identifying += [self.stored[key] for key, _ in keys]
         rows = numbered(rows, "__row")
@@ -441,7 +442,7 @@ class Events:
     def ties(self, aggregates: list) -> list[pa.Array]:
         """What orders the events of one time in the lists of a view: their ids, and then the listed values."""
         listed = [form[1] for form in aggregates[14][2] if windows.FUNCTIONS[form[0][0]] == "last_k"]
-        if revision(aggregates) == 1 or not listed:
+        if not has_property(revision(aggregates), "breaks_ties_by_value") or not listed:
             return []
         kind, details = self.view[13]
         return [*(windows.plain(self.rows[name]) for name in (details[0] if kind == 0 else ())), *map(self.evaluate, listed)]
@@ -535,7 +536,7 @@ class Expected:
         """Whether its values or its keys can come from an expression that the store corrects."""
         view, keys = self.uses[alias]
         sources = [source[0] for key in keys if (source := optional(key, 2))]
-        return bool(optional(view, 14)) and revision(view) > 1 or any(map(self.has_corrections, sources))
+        return bool(optional(view, 14)) and has_property(revision(view), "corrects_sql") or any(map(self.has_corrections, sources))
 
     def with_keys(self, keys: list) -> tuple[pa.Table, list]:
         """The labels, with the keys that come from features. Also returns the column of each key."""
@@ -761,7 +762,7 @@ def check(evidence: Evidence) -> int:
     for feature in (one for one in on_demand_features(service) if one[0] not in hidden.computed):
         what, inputs = f"the result of {feature[1]}", hidden.used_by(feature)
         certain = "; ".join([f"every value is {what}", *(f"of its hidden input {name}, {expected.certain(alias)}" for name, alias in inputs.items())])
-        has_corrections = revision(service, 5) > 1 or any(map(expected.has_corrections, inputs.values()))
+        has_corrections = has_property(revision(service, 5), "corrects_sql") or any(map(expected.has_corrections, inputs.values()))
         wrong += is_wrong(feature[0], lambda: computed(labels, hidden.column, feature, hidden.revision), certain, what, has_corrections)
     expect(not unchecked, f"the service has no features {', '.join(sorted(unchecked))}")
     expect(not undecided or wrong > len(undecided), f"{', '.join(undecided)}; all other columns are right")

@@ -163,6 +163,7 @@ pub(crate) enum Command {
     /// Hash the rows that earlier erasures left, for certificates
     Rehash(rehash::Arguments),
     /// Remove training sets, models, services, views, entities and empty projects
+    #[command(alias = "delete")]
     Remove(remove::Arguments),
     /// Stop old services, so that loads need not feed them
     Retire(retire::Arguments),

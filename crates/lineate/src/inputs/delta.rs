@@ -23,6 +23,8 @@ use crate::{
 
 /// The columns that order the rows of a table that `lineate export` wrote, beside `__commit_time`.
 const EXPORT_COLUMNS: [&str; 2] = ["__ordinal", "__load_time"];
+/// Stated, so that another default of the library does not change the bytes of a copy.
+const LZ4_BLOCK_BYTES: usize = 256 * 1024;
 
 /// Copies the current version, as an Arrow stream. The same version always has the same bytes, so a view skips it like a known file.
 ///
@@ -63,6 +65,7 @@ pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> R
         |cause: ArrowError| format!("its rows cannot be written to {}: {cause}", directory.display());
     let mut writer = IpcWriteOptions::default()
         .try_with_compression(Some(CompressionType::LZ4_FRAME))
+        .and_then(|options| options.try_with_lz4_block_size(Some(LZ4_BLOCK_BYTES)))
         .and_then(|options| StreamWriter::try_new_with_options(BufWriter::new(file), &schema, options))
         .map_err(|cause| failed(unwritten(cause)))?;
     let phase = "reading the Delta table".to_owned();

@@ -47,9 +47,9 @@ const FLAGS: usize = 46;
 
 const HAS_CREATED_TIME: u8 = 1;
 const IS_DELETED: u8 = 2;
-/// See [`RowHeader::is_undated`]. Only set in tables with [`RowOrder::Events`], which earlier releases never ask for.
+/// See [`RowHeader::is_undated`]. Only set in tables with [`RowOrder::Events`].
 const IS_UNDATED: u8 = 4;
-/// Only set between nodes: no committed row will replace this one. Earlier releases neither set nor read it.
+/// Only set between nodes: no committed row will replace this one.
 const IS_LASTING: u8 = 8;
 
 /// The processor fetches memory in lines of at least this size.

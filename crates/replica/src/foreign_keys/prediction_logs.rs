@@ -1,7 +1,7 @@
 //! Names the columns of a log of predictions, and finds the entity keys among them.
 //!
 //! Each row names the version of the service that was looked up, and the service says which of its columns are keys of which entity.
-//! The names are a stored format: logs of earlier releases have them, too, and `python/lineate/_older_log.py` writes them to such servers.
+//! The names are a stored format: logs of earlier releases have them, too.
 
 mod layout;
 

@@ -72,7 +72,6 @@ async fn open(app: &App, messages: Events<FlightData>) -> Result<(Put, Incoming)
     if descriptor.path == ["spine"] {
         return Ok((Put::Labels, incoming));
     }
-    // An earlier release refuses this third part of a path, whereas it would ignore a header.
     let has_third_part = descriptor.path.len() == 3;
     let option = descriptor.path.pop_if(|part| has_third_part && part.starts_with(PAST)).unwrap_or_default();
     let view = named(&descriptor, "view")?;

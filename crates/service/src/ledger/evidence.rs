@@ -118,7 +118,7 @@ struct Collection {
     subject: Entry,
     signed: SignedCheckpoint,
     without_texts: bool,
-    /// Whether a large lineage stops at collections. A certificate needs all loads, and so do the checkers of earlier clients.
+    /// Whether a large lineage stops at collections. A certificate needs all loads.
     may_fold: bool,
     /// See [`records_with_hashes`].
     with_hashes: Option<BTreeSet<Hash>>,
