@@ -92,8 +92,6 @@ impl VisitorMut for Forms {
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         let Some(with) = &mut query.with else { return ControlFlow::Continue(()) };
         for table in &mut with.cte_tables {
-            // It is only a hint. The corrections and the lineage of columns cannot see through the operator that the engine makes of it.
-            table.materialized = None;
             if with.recursive
                 && let SetExpr::SetOperation { right, .. } = table.query.body.as_mut()
                 && walk::visit(right.as_ref(), &mut FindTable(&table.alias.name)).is_break()
