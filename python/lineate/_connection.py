@@ -470,7 +470,8 @@ class Connection:
         """Asks a node whether it may get requests. A failure counts as one of the request, which retries as usual."""
         # `Health` needs no token, and no server records it as a read.
         timeout_s = self.timeout_s if timeout_s is None else timeout_s
-        health = self.call("Admin.Health", _wire.HealthRequest(), timeout_s=timeout_s, node=node)
+        # A new cluster has its level only after its first election, which can outlast the pauses between all retries.
+        health = self.call("Admin.Health", _wire.HealthRequest(wait_for_level=True), timeout_s=timeout_s, node=node)
         if refusal := _release.refusal(health):
             raise self._note_failure(self._transport(node), refusal)
         self._is_new_enough = True

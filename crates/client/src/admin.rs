@@ -134,7 +134,7 @@ impl Client {
         self.retry()
             .read(|attempt| {
                 let mut admin = service!(attempt, admin_client::AdminClient);
-                async move { admin.health(HealthRequest {}).await }
+                async move { admin.health(HealthRequest::default()).await }
             })
             .await
     }

@@ -72,7 +72,7 @@ async fn answering(route: &Route) -> Result<Answered> {
     // The operating system accepts connections also for a process that is stopped. Any answer will do: if it is an
     // error, the first request gets it as well.
     let mut admin = AdminClient::new(channel.clone());
-    match timeout(ANSWER_TIMEOUT, admin.health(HealthRequest {})).await {
+    match timeout(ANSWER_TIMEOUT, admin.health(HealthRequest::default())).await {
         Ok(Ok(health)) => Ok(Answered { channel, health: Some(health.into_inner()) }),
         Ok(Err(failure)) => route.explain(&failure).await.map_or(Ok(Answered { channel, health: None }), Err),
         Err(_) => Err(Error::Silent { address: route.address.clone(), waited: ANSWER_TIMEOUT }),

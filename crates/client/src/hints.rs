@@ -184,7 +184,7 @@ async fn search(channels: Arc<Channels>) {
 
 async fn ask(channels: &Channels, position: usize) {
     let mut admin = AdminClient::new(channels.of(channels.choose(position)).main.clone());
-    if let Ok(Ok(health)) = timeout(PATIENCE, admin.health(HealthRequest {})).await
+    if let Ok(Ok(health)) = timeout(PATIENCE, admin.health(HealthRequest::default())).await
         && health.get_ref().reads
     {
         channels.hints.note(position, health.into_inner().node);

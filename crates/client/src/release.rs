@@ -69,7 +69,9 @@ impl ReleaseCheck {
 impl CheckedChannel {
     async fn check_and_send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
         // `Health` needs no token, and no server records it as a read.
-        let health = AdminClient::new(self.channel.clone()).health(HealthRequest {}).await?;
+        let mut admin = AdminClient::new(self.channel.clone());
+        // A new cluster has its level only after its first election, which can take longer than the pauses between all retries.
+        let health = admin.health(HealthRequest { wait_for_level: true }).await?;
         if let Some(refusal) = refusal(health.get_ref()) {
             return Err(refusal);
         }

@@ -31,7 +31,7 @@ impl Client {
             loop {
                 sleep(PAUSE).await;
                 let mut admin = AdminClient::new(node.clone());
-                if !matches!(timeout(PATIENCE, admin.health(HealthRequest {})).await, Ok(Ok(_))) {
+                if !matches!(timeout(PATIENCE, admin.health(HealthRequest::default())).await, Ok(Ok(_))) {
                     return;
                 }
             }

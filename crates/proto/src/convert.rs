@@ -64,14 +64,19 @@ pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions, Err
         date_and_time,
     } = message.unwrap_or_default();
     let named = |name: String| Some(name).filter(|name| !name.is_empty());
-    let mut options = FileOptions::default();
-    options.separator = stated("separator", &separator, FileOptions::parse_separator)?;
-    options.decimal_mark = stated("decimal_mark", &decimal_mark, str::parse)?;
-    options.date_order = stated("date_order", &date_order, str::parse)?;
-    (options.time_zone, options.encoding, options.sheet) = (named(time_zone), named(encoding), named(sheet));
-    (options.skip_footer, options.date_and_time) = (skip_footer, named(date_and_time));
-    (options.nulls, options.time_formats, options.skip_rows) = (nulls, time_formats, skip_rows);
-    Ok(options)
+    Ok(FileOptions {
+        separator: stated("separator", &separator, FileOptions::parse_separator)?,
+        decimal_mark: stated("decimal_mark", &decimal_mark, str::parse)?,
+        date_order: stated("date_order", &date_order, str::parse)?,
+        time_zone: named(time_zone),
+        encoding: named(encoding),
+        sheet: named(sheet),
+        date_and_time: named(date_and_time),
+        nulls,
+        time_formats,
+        skip_rows,
+        skip_footer,
+    })
 }
 
 fn stated<T>(

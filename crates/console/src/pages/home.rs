@@ -30,7 +30,7 @@ const SEARCHED: usize = 500;
 const TITLE: &str = "Feature store";
 
 pub(crate) async fn page(Visit { app, .. }: Visit) -> Result<Reply> {
-    let health = admin::health(&app).await?;
+    let health = admin::health(&app, Default::default()).await?;
     let (checked, unread) = checks::or_notice("the results of checks", checks::last(&app, "").await);
     let page = blocking(move || overview(&app, &health, &checked)).await?;
     Ok(Reply::Page(page.notices(unread)))

@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub(crate) async fn page(Visit { app, .. }: Visit) -> Result<Reply> {
-    let (status, health) = (admin::status(&app).await?, admin::health(&app).await?);
+    let (status, health) = (admin::status(&app).await?, admin::health(&app, Default::default()).await?);
     let tone = if health.reads && health.writes { Tone::Good } else { Tone::Bad };
     let disk = status.disk.as_ref();
     let verify = Section::new("Proofs", Block::quiet("Hashes every record and file that this node has."));

@@ -50,12 +50,15 @@ pub(super) struct Spellings {
 impl Spellings {
     /// The options that read all files as they were read here.
     pub(super) fn options(&self) -> FileOptions {
-        let mut found = FileOptions::default();
-        found.separator = self.separator.only().filter(|separator| *separator != b',').map(char::from);
-        found.date_order = self.order.only();
-        found.decimal_mark =
-            self.mark.only().filter(|mark| *mark == lineate_types::DecimalMark::Point || !self.has_points);
-        found
+        FileOptions {
+            separator: self.separator.only().filter(|separator| *separator != b',').map(char::from),
+            date_order: self.order.only(),
+            decimal_mark: self
+                .mark
+                .only()
+                .filter(|mark| *mark == lineate_types::DecimalMark::Point || !self.has_points),
+            ..FileOptions::default()
+        }
     }
 }
 

@@ -238,7 +238,7 @@ grpc_service! {
 grpc_service! {
     impl Admin for Service, |Service(app), request| {
         fn status(StatusRequest) -> StatusReply = admin::status(app).await?;
-        fn health(HealthRequest) -> HealthReply = admin::health(app).await?;
+        fn health(HealthRequest) -> HealthReply = admin::health(app, request.into_inner()).await?;
         fn accept_clock(AcceptClockRequest) -> AcceptClockReply =
             admin::accept_clock(app, request.into_inner()).await?;
         fn found_cluster(FoundClusterRequest) -> FoundClusterReply = admin::found_cluster(app).await?;

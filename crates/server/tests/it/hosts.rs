@@ -52,7 +52,7 @@ async fn no_call_to_an_open_store_is_answered_for_a_foreign_authority() {
     let served = Served::start(Bounds::default()).await;
     let channel = connect_as(&served, FOREIGN).await;
     for answer in [
-        AdminClient::new(channel.clone()).health(HealthRequest {}).await.map(drop),
+        AdminClient::new(channel.clone()).health(HealthRequest::default()).await.map(drop),
         OnlineClient::new(channel.clone()).get_features(GetFeaturesRequest::default()).await.map(drop),
         FlightServiceClient::new(channel).list_flights(Criteria::default()).await.map(drop),
     ] {

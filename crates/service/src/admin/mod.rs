@@ -8,7 +8,8 @@ pub mod shares;
 
 use lineate_proto::v1::{
     AcceptClockReply, AcceptClockRequest, ChooseLeaderReply, ChooseLeaderRequest, FoundClusterReply,
-    HealthReply, RemoveNodeReply, RemoveNodeRequest, ReplaceNodeReply, ReplaceNodeRequest, StatusReply,
+    HealthReply, HealthRequest, RemoveNodeReply, RemoveNodeRequest, ReplaceNodeReply, ReplaceNodeRequest,
+    StatusReply,
     status_reply::{Clock, Disk, Log},
 };
 use lineate_types::{TimestampUs, program_version};
@@ -82,7 +83,11 @@ pub fn running_work(app: &App) -> Vec<lineate_node::RunningWork> {
 ///
 /// # Errors
 /// The process cannot start a thread.
-pub async fn health(app: &App) -> Result<HealthReply> {
+pub async fn health(app: &App, request: HealthRequest) -> Result<HealthReply> {
+    if request.wait_for_level {
+        // If the level stays too low, the reasons of the answer say why.
+        let _ = app.node().cluster().wait_for_working_level().await;
+    }
     let health = app.health().await?;
     let supported_level = members::supported_level(app.node());
     // A single server has no other node to wait for, even if a full disk has kept it from raising the level.

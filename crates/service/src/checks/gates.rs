@@ -44,10 +44,12 @@ pub fn evaluate(app: &App, request: EvaluateModelRequest) -> Result<Events<Evalu
     if test.draft.project != *project {
         return Err(Error::Invalid(format!("the test set must be in the project of the model, `{project}`")));
     }
-    let mut options = EvaluationOptions::default();
-    options.split = Some(request.split).filter(|part| !part.is_empty());
-    options.group = Some(request.group).filter(|column| !column.is_empty());
-    options.k = request.k;
+    let mut options = EvaluationOptions {
+        split: Some(request.split).filter(|part| !part.is_empty()),
+        group: Some(request.group).filter(|column| !column.is_empty()),
+        k: request.k,
+        ..EvaluationOptions::default()
+    };
     let request =
         EvaluationRequest { model, test, label: request.label, outputs: (upload, request.outputs_name) };
     let worker = app.clone();

@@ -259,10 +259,12 @@ pub fn find(app: &App, text: &str) -> Result<DatasetState> {
 
 /// Takes what a request says about its labels beside their first file.
 fn label_options(request: &mut CreateDatasetRequest) -> Result<LabelOptions> {
-    let mut labels = LabelOptions::default();
-    labels.split = Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty());
-    labels.targets = targets::of_request(&request.targets, request.complete_until_us)?;
-    labels.files = file_options(request.file_options.take())?;
+    let mut labels = LabelOptions {
+        split: Some(std::mem::take(&mut request.split)).filter(|rule| !rule.is_empty()),
+        targets: targets::of_request(&request.targets, request.complete_until_us)?,
+        files: file_options(request.file_options.take())?,
+        ..LabelOptions::default()
+    };
     for file in std::mem::take(&mut request.further_spines) {
         let path = if file.name.is_empty() { SPINE.to_owned() } else { file.name };
         labels.further_files.push((upload_id(&file.upload_id)?, path));

@@ -26,11 +26,13 @@ struct Input<'a> {
 impl<'a> Input<'a> {
     fn of(input: &'a [u8]) -> Self {
         let ([bits, choice], bytes) = input.split_first_chunk().unwrap_or((&[0, 0], &[]));
-        let mut options = FileOptions::default();
-        options.decimal_mark =
-            [None, Some(DecimalMark::Point), Some(DecimalMark::Comma), None][usize::from(bits % 4)];
-        options.date_order =
-            [None, Some(DateOrder::DayFirst), Some(DateOrder::MonthFirst), None][usize::from(bits / 4 % 4)];
+        let mut options = FileOptions {
+            decimal_mark: [None, Some(DecimalMark::Point), Some(DecimalMark::Comma), None]
+                [usize::from(bits % 4)],
+            date_order: [None, Some(DateOrder::DayFirst), Some(DateOrder::MonthFirst), None]
+                [usize::from(bits / 4 % 4)],
+            ..FileOptions::default()
+        };
         match bits / 16 {
             8 => options.separator = Some(';'),
             9 => options.separator = Some(' '),

@@ -34,8 +34,7 @@ fn check(input: &[u8]) -> String {
     check_round_trip(input.number() >> (input.choice % 64), input.choice);
     let (text, data_type) =
         (String::from_utf8_lossy(input.bytes), TYPES[usize::from(input.choice) % TYPES.len()]);
-    let mut options = FileOptions::default();
-    options.decimal_mark = input.options.decimal_mark;
+    let options = FileOptions { decimal_mark: input.options.decimal_mark, ..FileOptions::default() };
     let result = read_field(&text, data_type, &options);
     if let Ok(plain) = read_request(&text, data_type) {
         assert!(has_value(&plain, &text), "a lookup reads {text:?} as {plain:?}");

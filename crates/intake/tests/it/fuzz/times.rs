@@ -94,8 +94,7 @@ fn check_round_trip(nanos: i64, choice: u8) {
     let offset = FixedOffset::east_opt((nanos % 56) as i32 * 900).expect("less than a day");
     let nanos = nanos.saturating_sub(nanos.rem_euclid(step.into()));
     let text = DateTime::from_timestamp_nanos(nanos).with_timezone(&offset).format(format).to_string();
-    let mut options = FileOptions::default();
-    options.date_order = Some(DateOrder::DayFirst);
+    let options = FileOptions { date_order: Some(DateOrder::DayFirst), ..FileOptions::default() };
     let (column, _) = read_field(&text, "timestamp", &options).expect(&text);
     assert_eq!(micros(&column), Some(nanos.div_euclid(1_000)), "{text}");
 }

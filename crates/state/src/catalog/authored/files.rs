@@ -39,17 +39,25 @@ impl FileFields {
     /// Parses the options. Formats, zones and encodings are checked by the reader of files, when definitions are planned.
     pub(super) fn options(self) -> Result<FileOptions, String> {
         let why = |cause: FileOptionError| cause.to_string();
-        let mut options = FileOptions::default();
-        options.separator =
-            self.separator.as_deref().map(FileOptions::parse_separator).transpose().map_err(why)?;
-        options.decimal_mark = self.decimal_mark.as_deref().map(str::parse).transpose().map_err(why)?;
-        options.date_order = self.date_order.as_deref().map(str::parse).transpose().map_err(why)?;
         let nulls: Option<Vec<String>> = self.nulls.into_iter().collect();
-        options.nulls = nulls.ok_or("`nulls` has texts; put quotes around words such as \"NULL\"")?;
-        (options.time_formats, options.time_zone) = (self.time_formats, self.time_zone);
-        (options.skip_rows, options.skip_footer) = (self.skip_rows, self.skip_footer);
-        (options.encoding, options.sheet) = (self.encoding, self.sheet);
-        options.date_and_time = self.date_and_time;
+        let options = FileOptions {
+            separator: self
+                .separator
+                .as_deref()
+                .map(FileOptions::parse_separator)
+                .transpose()
+                .map_err(why)?,
+            decimal_mark: self.decimal_mark.as_deref().map(str::parse).transpose().map_err(why)?,
+            date_order: self.date_order.as_deref().map(str::parse).transpose().map_err(why)?,
+            nulls: nulls.ok_or("`nulls` has texts; put quotes around words such as \"NULL\"")?,
+            time_formats: self.time_formats,
+            time_zone: self.time_zone,
+            skip_rows: self.skip_rows,
+            skip_footer: self.skip_footer,
+            encoding: self.encoding,
+            sheet: self.sheet,
+            date_and_time: self.date_and_time,
+        };
         options.check().map_err(why)?;
         Ok(options)
     }
