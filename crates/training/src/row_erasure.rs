@@ -220,7 +220,7 @@ pub async fn erase_entities(
 /// Completes the erasures that were interrupted, except those that wait for lost segments.
 ///
 /// # Errors
-/// As [`erase_rows`].
+/// As [`erase_entities`].
 pub async fn finish_row_erasures(node: &Node) -> Result<()> {
     let eraser = node.clone();
     let finishing = |cancellation: Cancellation| async move {
@@ -238,7 +238,7 @@ pub async fn finish_row_erasures(node: &Node) -> Result<()> {
 /// erasures. Returns the number of keys that the store did not know to be erased.
 ///
 /// # Errors
-/// As [`erase_rows`].
+/// As [`erase_entities`].
 pub async fn erase_rows_again(node: &Node, keys: BTreeMap<Hash, TimestampUs>) -> Result<usize> {
     let begun = node.erasures().row_eraser().begin_again(keys).await?;
     finish_row_erasures(node).await?;

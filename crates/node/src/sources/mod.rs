@@ -1,6 +1,6 @@
 //! Says how far sources are, and what may be wrong with them (`docs/design/sources.md`).
 //!
-//! `lineate-sources` runs their tasks and commits their rows. It does that with the parts of the write path that [`write`](self::write) exports.
+//! `lineate-sources` runs their tasks and commits their rows. It does that with the parts of the write path that [`self::write`] exports.
 
 pub mod empty_rows;
 pub mod filters;

@@ -27,17 +27,20 @@ use parquet::file::metadata::ParquetMetaDataReader;
 use super::*;
 
 /// The golden tables and their hashes: three rows, with a column of every type that spines and features can have.
-const KEPT: [(&str, &str); 3] = [
+const KEPT: [(&str, &str); 4] = [
     ("training-set-v1.parquet", "b3:a6c69e710dd7511e80d28ef4082c518a3ccfad39287f376aa7fc1d0a88644a66"),
     (
         "training-set-v1-sampled.parquet",
         "b3:212f5b58c2fc1ca6306397206ea7e295a0f2dd7a8ba9cc010c4240ab3a8147e2",
     ),
+    ("training-set-v1-direct.parquet", "b3:be8a9e1fb7e20447b1e293cb19a6b64e168f16ecdde9452c9c461fc350e68fa9"),
     NEWEST,
 ];
 /// What this release writes.
-const NEWEST: (&str, &str) =
-    ("training-set-v1-direct.parquet", "b3:be8a9e1fb7e20447b1e293cb19a6b64e168f16ecdde9452c9c461fc350e68fa9");
+const NEWEST: (&str, &str) = (
+    "training-set-v1-total-order.parquet",
+    "b3:69633ab215b647b7a5486bdd628d1504c64d4757fc67f8acc6812cb2b4251c41",
+);
 
 fn kept_path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testdata").join(name)
@@ -185,7 +188,15 @@ fn golden_tables_can_be_read() {
         let TableReader { schema, batches: rows } =
             read_table(&blobs, &info.hash, None, None).expect("a table");
         let rows: Vec<RecordBatch> = rows.map(|batch| batch.expect("rows")).collect();
-        assert_eq!(schema, table().schema());
+        let expected = table().schema();
+        assert_eq!(schema.fields().len(), expected.fields().len());
+        for (field, expected) in schema.fields().iter().zip(expected.fields()) {
+            match field.data_type() {
+                // The parts of a map have the names that Arrow gave them when the file was written.
+                found @ DataType::Map(..) => assert!(found.equals_datatype(expected.data_type()), "{name}"),
+                _ => assert_eq!(field, expected, "{name}"),
+            }
+        }
         assert_eq!(hashes(&rows), hashes(&[table()]), "bit for bit");
     }
 }
@@ -270,7 +281,7 @@ fn table_has_these_properties() {
           first rows of pages: [0, 20480, 40960, 61440]
         column: "long"
           compression: ZSTD(ZstdLevel(1))
-          encodings: [PLAIN, RLE]
+          encodings: [PLAIN]
           statistics: true
           bloom filter: false
           statistics of pages: false

@@ -60,7 +60,8 @@ struct Kept {
     logical: &'static str,
 }
 
-const KEPT: [Kept; 2] = [
+/// What releases up to 0.19 wrote.
+const EARLIER: [Kept; 2] = [
     Kept {
         file: "segment-v1-loaded",
         commit: CommitSource::Manifest,
@@ -71,6 +72,22 @@ const KEPT: [Kept; 2] = [
         file: "segment-v1-merged",
         commit: CommitSource::Column,
         manifest: "8d58203d17990e2661dafa2845bbb9308854b6c0a7e3487d84aac1f1a6a0e4d22c3b2f1927445820850627966dbcbc82a395eb4d2996f7663b4ee6227f5a745f9a2f4ceb68f1b2d31901ec0704030119013819016a82201b0004de174f20b400821b0004de16ae31f9001b0004de208778c000820281821b0004de208778c0001b0004de208778c000",
+        logical: "b3:21ec41e3041e68f7a04668733e16239258540f5a95673cb65e633e382c2e1f9b",
+    },
+];
+
+/// What this release writes. Its floats have the total order of IEEE 754.
+const NEWEST: [Kept; 2] = [
+    Kept {
+        file: "segment-v1-loaded-total-order",
+        commit: CommitSource::Manifest,
+        manifest: "8d58200f76b5d02fba5ba695be25f27ca2954f30231177ecf8f8e86a0bdee63bc8e69e1925d95820ff72f078adc74b9664ecbde77a85c906a55473b81327fd7255106789580ed1361901ec0704030119013819016a82201b0004de174f20b400821b0004de16ae31f9001b0004de208778c000820080",
+        logical: "b3:30de3e97459046786e9fb92e41c430cfb0e542116f07d05b1a42a7730d972501",
+    },
+    Kept {
+        file: "segment-v1-merged-total-order",
+        commit: CommitSource::Column,
+        manifest: "8d58202d2a475ee12d95ac39a4416f675401128695e02c6f0967604d954ae25a2fff351927055820a9600e53083137a952d89ab633e316825c6df11c0bb99ccb38dc2ded516489411901ec0704030119013819016a82201b0004de174f20b400821b0004de16ae31f9001b0004de208778c000820281821b0004de208778c0001b0004de208778c000",
         logical: "b3:21ec41e3041e68f7a04668733e16239258540f5a95673cb65e633e382c2e1f9b",
     },
 ];
@@ -122,7 +139,7 @@ fn columns(batch: &RecordBatch) -> Vec<&ArrayRef> {
 #[test]
 fn rows_of_every_type_are_written_as_the_stored_bytes() {
     let view = kept_view();
-    for Kept { file, commit, manifest, .. } in KEPT {
+    for Kept { file, commit, manifest, .. } in NEWEST {
         let made = MemBlobs::new();
         let info = write(&made, &view, &kept_run(&view), commit);
         if env::var_os("UPDATE_EXPECT").is_some() {
@@ -144,7 +161,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 fn stored_segments_can_be_read() {
     let view = kept_view();
     let run = kept_run(&view);
-    for Kept { file, commit, manifest, logical } in KEPT {
+    for Kept { file, commit, manifest, logical } in EARLIER.into_iter().chain(NEWEST) {
         let info: SegmentInfo = minicbor::decode(&bytes(manifest)).expect("an entry");
         let info = match commit {
             CommitSource::Manifest => info.committed_at(COMMITTED),

@@ -70,7 +70,8 @@ impl Worker {
             let codec = BoundedCodec::<peer::MatchedRows, peer::MatchTask>::default();
             Grpc::new(codec).server_streaming(method, request).await
         };
-        Self::serve(Router::new().route("/lineate.peer.v1.Peers/MatchLabels", post(answer))).await
+        let path = "/lineate.peer.v1.Peers/MatchLabels";
+        Self::serve(Router::new().route(path, post(answer))).await
     }
 
     async fn serve(router: Router) -> Self {

@@ -73,7 +73,7 @@ impl SourceFile {
     /// A feature whose column it lacks, although one of its rows would take the place of a stored row with a value there.
     ///
     /// # Errors
-    /// Those of [`Self::overlapping_loads`].
+    /// Those of `overlapping_loads`.
     pub async fn hidden_feature(&self, replica: &Replica, view: &ViewDefinition) -> Result<Option<Name>> {
         if view.identity == Some(EventIdentity::Row) {
             return Ok(None);
