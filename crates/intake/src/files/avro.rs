@@ -47,7 +47,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
         &encoded(text.len() as u64),
         text.as_bytes(),
         &encoded(0),
-        &[0; MARKER_BYTES],
+        &header.sync(),
     ]
     .concat();
     let schema = guarded(|| Ok(ReaderBuilder::new().build(plain_header.as_slice())?.schema()))?;
@@ -63,7 +63,7 @@ struct Blocks {
     marker: [u8; MARKER_BYTES],
     codec: Option<CompressionCodec>,
     sizes: Sizes,
-    /// The header of a file with the same schema and no compression.
+    /// The header of a file with the same schema and marker, and no compression.
     plain_header: Vec<u8>,
     /// The bytes of the blocks so far, unpacked.
     unpacked: u64,
