@@ -81,7 +81,7 @@ def test_the_vectors_of_logical_hashes_hold():
 
 def test_the_segments_that_are_kept_have_the_logical_hashes_of_the_page():
     page = (FORMATS / "segment.md").read_text()
-    kept = dict(re.findall(r"^\| `(segment-v1-\w+)` \|.*\| `(b3:[0-9a-f]{64})` \|$", page, re.MULTILINE))
+    kept = dict(re.findall(r"^\| `(segment-v1-[\w-]+)` \|.*\| `(b3:[0-9a-f]{64})` \|$", page, re.MULTILINE))
     assert sorted(kept) == sorted(file.stem for file in SEGMENTS.glob("segment-v1-*.parquet"))
     for name, expected in kept.items():
         assert table_hash(SEGMENTS / f"{name}.parquet") == expected, name

@@ -20,7 +20,6 @@ pub(crate) const REST_PACKAGES: &[&str] =
 /// Tests by their package and the start of their name. The first row that matches counts, and a test without a row is quick.
 const ROWS: &[(&str, &str, Tier)] = &[
     ("lineate", "cluster::any_node_answers_and_a_push_outlives_the_leader", Tier::Quick),
-    ("lineate", "cluster::joins::", Tier::Quick),
     // These stores have definitions with SQL.
     ("lineate", "released::store_and_backup_of_level_6_", Tier::Rest),
     ("lineate", "released::stores_and_backups_of_all_revisions_", Tier::Rest),

@@ -14,12 +14,7 @@ use arrow::{
 use lineate_node::{
     Error, Node, Result, UploadSink,
     api::{Content, Envelope, Messages, RowHistory},
-    sources::{
-        SourceFile,
-        findings::LastingDoubt,
-        last_comparison, rejected,
-        write::SourceRows,
-    },
+    sources::{SourceFile, findings::LastingDoubt, last_comparison, rejected, write::SourceRows},
 };
 use lineate_replica::read::{WantedRows, WantedVersions, history_schema};
 use lineate_segment::schema::{DELETED_COLUMN, ViewSchema};
