@@ -92,6 +92,11 @@ properties! {
         /// Whether a delay such as `date + 1d` ends when the local day begins, even if the clocks change at midnight.
         ends_delays_with_local_days,
     }
+    since NEXT {
+        /// Whether rare forms have their right values, such as `regexp_instr` with a group and a later match, or the distance of vectors
+        /// whose squares overflow. Otherwise they keep the mistakes of `DataFusion` 55.
+        corrects_rare_forms,
+    }
 }
 
 impl Revision {
@@ -109,6 +114,8 @@ impl Revision {
     pub const SIXTH: Self = Self(6);
     /// The revision of new names and of rules from level 18 on.
     pub const SEVENTH: Self = Self(7);
+    /// The revision after [`Self::LATEST`]. No definition has it yet.
+    const NEXT: Self = Self(8);
     /// The revision of ad hoc queries and checks. New names and rules get it once the store has its level.
     pub const LATEST: Self = Self::SEVENTH;
     /// How the checker of a certificate reads the expressions of later revisions: like the first, but with the added SQL. No definition

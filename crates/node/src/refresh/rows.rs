@@ -3,8 +3,12 @@
 use std::{collections::HashSet, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, BooleanArray, RecordBatch, TimestampMicrosecondArray, new_null_array},
+    array::{
+        Array, ArrayData, ArrayRef, BooleanArray, RecordBatch, TimestampMicrosecondArray,
+        TimestampNanosecondArray, make_array, new_null_array,
+    },
     compute::{CastOptions, cast_with_options, filter_record_batch},
+    datatypes::{DataType as ArrowType, TimeUnit, TimestampNanosecondType},
 };
 use lineate_intake::Intake;
 use lineate_replica::{ErasedEntities, ErasedKeys, Replica};
@@ -148,9 +152,45 @@ pub(super) fn column(result: &RecordBatch, name: &str, data_type: &DataType) -> 
         Error::Invalid(format!("its query no longer returns `{name}`; apply its definition again"))
     })?;
     let options = CastOptions { safe: false, ..CastOptions::default() };
-    cast_with_options(values, &arrow_type(data_type), &options).map_err(|_| {
+    let values = make_array(with_whole_microseconds(values.to_data())?);
+    cast_with_options(&values, &arrow_type(data_type), &options).map_err(|_| {
         Error::Invalid(format!(
             "its query returns a value of `{name}` that does not fit {data_type}; use CAST"
         ))
     })
+}
+
+/// Cuts nanoseconds off toward 1970, as casts in SQL do, also in lists, maps and structs. Arrow would go toward the past.
+fn with_whole_microseconds(values: ArrayData) -> Result<ArrayData> {
+    if let ArrowType::Timestamp(TimeUnit::Nanosecond, zone) = values.data_type().clone() {
+        let times = TimestampNanosecondArray::from(values);
+        let whole = times.unary::<_, TimestampNanosecondType>(|time_ns| time_ns - time_ns % 1_000);
+        return Ok(whole.with_timezone_opt(zone).into_data());
+    }
+    if values.child_data().is_empty() {
+        return Ok(values);
+    }
+    let parts = values.child_data().iter().cloned().map(with_whole_microseconds);
+    let parts = parts.collect::<Result<Vec<_>>>()?;
+    Ok(values.into_builder().child_data(parts).build()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::{
+        array::{AsArray, ListArray},
+        datatypes::TimestampMicrosecondType,
+    };
+
+    use super::*;
+
+    #[test]
+    fn nanoseconds_are_cut_off_toward_1970() {
+        let times = [Some(-1_500), None, Some(1_500)];
+        let lists = ListArray::from_iter_primitive::<TimestampNanosecondType, _, _>([Some(times)]);
+        let result = RecordBatch::try_from_iter([("times", Arc::new(lists) as ArrayRef)]).expect("a batch");
+        let stored = column(&result, "times", &DataType::List(DataType::Timestamp.into())).expect("fits");
+        let items = stored.as_list::<i32>().values().as_primitive::<TimestampMicrosecondType>();
+        assert_eq!(items.iter().collect::<Vec<_>>(), [Some(-1), None, Some(1)]);
+    }
 }
