@@ -75,11 +75,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// It belongs to another store, has other files, or is in use.
-    pub fn open_to_add(path: &Path, store_id: Uuid) -> Result<Self> {
-        Self::open_to_add_at(&Place::local(path), store_id)
-    }
-
-    pub(crate) fn open_to_add_at(place: &Place, store_id: Uuid) -> Result<Self> {
+    pub(crate) fn open_to_add(place: &Place, store_id: Uuid) -> Result<Self> {
         let (path, is_local) = (&place.path, place.remote.is_none());
         if is_local {
             make_directory(path)?;
@@ -111,12 +107,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// It has no backups, or is in use.
-    pub fn open_to_prune(path: &Path) -> Result<Self> {
-        Self::open_to_prune_at(&Place::local(path))
-    }
-
-    /// Like [`Self::open_to_prune`], also in an object store.
-    pub fn open_to_prune_at(place: &Place) -> Result<Self> {
+    pub fn open_to_prune(place: &Place) -> Result<Self> {
         expect_store(place)?;
         Self::open(place, true)
     }
@@ -125,11 +116,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// It has no backups, or another process is changing it.
-    pub fn open_to_read(path: &Path) -> Result<Self> {
-        Self::open_to_read_at(&Place::local(path))
-    }
-
-    pub(crate) fn open_to_read_at(place: &Place) -> Result<Self> {
+    pub(crate) fn open_to_read(place: &Place) -> Result<Self> {
         expect_store(place)?;
         Self::open(place, false)
     }
@@ -206,12 +193,7 @@ impl BackupDirectory {
     ///
     /// # Errors
     /// It has no backups, or cannot be read.
-    pub fn list(path: &Path) -> Result<Vec<Found>> {
-        Self::list_at(&Place::local(path))
-    }
-
-    /// Like [`Self::list`], also in an object store.
-    pub fn list_at(place: &Place) -> Result<Vec<Found>> {
+    pub fn list(place: &Place) -> Result<Vec<Found>> {
         let store_id = expect_store(place)?;
         let mut found = Vec::new();
         for name in names(place, BACKUPS)? {
@@ -246,7 +228,7 @@ impl BackupDirectory {
     /// # Errors
     /// Those of [`Self::list`].
     pub fn list_checked(place: &Place, trust: &dyn Trust) -> Result<Vec<Found>> {
-        Ok(Self::list_at(place)?.into_iter().map(|found| found.checked(trust)).collect())
+        Ok(Self::list(place)?.into_iter().map(|found| found.checked(trust)).collect())
     }
 
     /// Checks that the last backup in a directory can be read, of those that [`Self::list`] found there. Only this one lists everything that
@@ -269,7 +251,7 @@ impl BackupDirectory {
     /// # Errors
     /// Those of [`Self::list`].
     pub(crate) fn last_name(&self) -> Result<Option<String>> {
-        let readable = Self::list_at(&self.place)?.into_iter().filter(|found| found.manifest.is_ok());
+        let readable = Self::list(&self.place)?.into_iter().filter(|found| found.manifest.is_ok());
         // The name will be signed. One with a line feed would add lines to the manifest.
         let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         Ok(readable.map(|found| found.name).rfind(is_plain))
@@ -310,7 +292,7 @@ impl BackupDirectory {
     /// # Errors
     /// The manifest of a remaining backup cannot be read, so it is not known what it needs; or a file cannot be removed.
     pub fn prune(&self, keep: usize) -> Result<Pruned> {
-        let mut remaining = Self::list_at(&self.place)?;
+        let mut remaining = Self::list(&self.place)?;
         let kept = remaining.split_off(remaining.len().saturating_sub(keep));
         let mut needed: BTreeSet<Hash> = BTreeSet::new();
         let count = kept.len();
@@ -531,7 +513,8 @@ mod tests {
     fn only_what_no_backup_needs_is_removed() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path().join("deep/backups");
-        let directory = BackupDirectory::open_to_add(&path, Uuid::from_u128(7)).expect("opens");
+        let directory =
+            BackupDirectory::open_to_add(&Place::local(&path), Uuid::from_u128(7)).expect("opens");
         let names = [
             add(&directory, 1_000_000, &["shared", "first"]),
             add(&directory, 1_999_999, &["shared", "second"]),
@@ -541,17 +524,18 @@ mod tests {
         directory.blobs().put(b"of an unfinished backup").expect("writes");
         drop(directory);
 
-        let pruned = BackupDirectory::open_to_prune(&path).expect("opens").prune(1).expect("removes");
+        let pruned =
+            BackupDirectory::open_to_prune(&Place::local(&path)).expect("opens").prune(1).expect("removes");
         assert_eq!(pruned.backups, names[..2]);
         assert_eq!((pruned.files, pruned.bytes), (3, 34));
-        let found = BackupDirectory::list(&path).expect("lists");
+        let found = BackupDirectory::list(&Place::local(&path)).expect("lists");
         assert_eq!(found.iter().map(|found| found.name.as_str()).collect::<Vec<_>>(), [&names[2]]);
-        let directory = BackupDirectory::open_to_read(&path).expect("opens");
+        let directory = BackupDirectory::open_to_read(&Place::local(&path)).expect("opens");
         for file in ["shared", "third"] {
             directory.blobs().verify(&Hash::of(file.as_bytes())).expect("is there");
         }
-        assert!(matches!(BackupDirectory::open_to_prune(&path), Err(Error::InUse { .. })));
-        BackupDirectory::open_to_read(&path).expect("others can read");
+        assert!(matches!(BackupDirectory::open_to_prune(&Place::local(&path)), Err(Error::InUse { .. })));
+        BackupDirectory::open_to_read(&Place::local(&path)).expect("others can read");
     }
 
     /// With an older manifest in the place of the last one, a restore would bring back what was erased in between.
@@ -559,18 +543,18 @@ mod tests {
     fn a_manifest_of_another_time_or_store_is_damage() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path();
-        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        let directory = BackupDirectory::open_to_add(&Place::local(path), Uuid::from_u128(7)).expect("opens");
         let [older, last] = [1_000_000, 2_000_000].map(|until| add(&directory, until, &["shared"]));
         drop(directory);
         let damaged = || -> Vec<String> {
-            let problems = crate::verify(path, &Any, &[], drop).expect("checks").problems;
+            let problems = crate::verify(&Place::local(path), &Any, &[], drop).expect("checks").problems;
             problems.into_iter().flat_map(|problem| problem.backups).collect()
         };
         assert!(damaged().is_empty());
 
         fs::copy(path.join(BACKUPS).join(&older), path.join(BACKUPS).join(&last)).expect("copies");
         assert_eq!(damaged(), [last.as_str()]);
-        let found = BackupDirectory::list(path).expect("lists");
+        let found = BackupDirectory::list(&Place::local(path)).expect("lists");
         BackupDirectory::check_last(path, &found).expect_err("later erasures are unknown");
 
         fs::write(path.join(STORE), format!("{STORE_HEAD}{}\n", Uuid::from_u128(8))).expect("writes");
@@ -581,12 +565,12 @@ mod tests {
     fn a_manifest_of_another_backup_of_the_same_second_is_damage() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path();
-        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        let directory = BackupDirectory::open_to_add(&Place::local(path), Uuid::from_u128(7)).expect("opens");
         // Those of an idle store. `-10` and `-11` are equal, because both sort before `-9` and name it.
         let names = [1_000_000; 11].map(|until| add(&directory, until, &["shared"]));
         drop(directory);
         let damaged = || -> Vec<String> {
-            let problems = crate::verify(path, &Any, &names, drop).expect("checks").problems;
+            let problems = crate::verify(&Place::local(path), &Any, &names, drop).expect("checks").problems;
             problems.into_iter().flat_map(|problem| problem.backups).collect()
         };
         assert!(damaged().is_empty());
@@ -604,11 +588,11 @@ mod tests {
     fn a_removed_backup_is_missed_unless_it_was_pruned() {
         let place = tempfile::tempdir().expect("a directory");
         let path = place.path();
-        let directory = BackupDirectory::open_to_add(path, Uuid::from_u128(7)).expect("opens");
+        let directory = BackupDirectory::open_to_add(&Place::local(path), Uuid::from_u128(7)).expect("opens");
         let names = [1, 2, 3, 4].map(|second| add(&directory, second * 1_000_000, &["shared"]));
         drop(directory);
         let missed = |expected: &[String]| -> Vec<String> {
-            let problems = crate::verify(path, &Any, expected, drop).expect("checks").problems;
+            let problems = crate::verify(&Place::local(path), &Any, expected, drop).expect("checks").problems;
             problems.into_iter().flat_map(|problem| problem.backups).collect()
         };
         let remove = |name: &str| fs::remove_file(path.join(BACKUPS).join(name)).expect("removes");
@@ -617,7 +601,7 @@ mod tests {
         remove(&names[1]);
         assert_eq!(missed(&[]), names[1..2]);
         assert_eq!(missed(&names), names[1..2]);
-        BackupDirectory::open_to_prune(path).expect("opens").prune(2).expect("removes");
+        BackupDirectory::open_to_prune(&Place::local(path)).expect("opens").prune(2).expect("removes");
         assert!(missed(&[]).is_empty());
 
         // Nothing in the directory names the last one.
@@ -629,17 +613,22 @@ mod tests {
     #[test]
     fn a_directory_is_for_one_store_and_nothing_else() {
         let place = tempfile::tempdir().expect("a directory");
-        drop(BackupDirectory::open_to_add(place.path(), Uuid::from_u128(7)).expect("opens"));
-        drop(BackupDirectory::open_to_add(place.path(), Uuid::from_u128(7)).expect("opens again"));
-        let other = BackupDirectory::open_to_add(place.path(), Uuid::from_u128(8)).expect_err("is refused");
+        drop(BackupDirectory::open_to_add(&Place::local(place.path()), Uuid::from_u128(7)).expect("opens"));
+        drop(
+            BackupDirectory::open_to_add(&Place::local(place.path()), Uuid::from_u128(7))
+                .expect("opens again"),
+        );
+        let other = BackupDirectory::open_to_add(&Place::local(place.path()), Uuid::from_u128(8))
+            .expect_err("is refused");
         assert!(other.to_string().contains("another store"), "{other}");
 
         let foreign = tempfile::tempdir().expect("a directory");
         fs::write(foreign.path().join("notes"), "").expect("writes");
-        BackupDirectory::open_to_add(foreign.path(), Uuid::from_u128(7)).expect_err("is refused");
+        BackupDirectory::open_to_add(&Place::local(foreign.path()), Uuid::from_u128(7))
+            .expect_err("is refused");
         assert_eq!(children(foreign.path()).expect("lists").len(), 1, "nothing was made beside it");
         for path in [foreign.path(), &foreign.path().join("nowhere")] {
-            assert!(matches!(BackupDirectory::list(path), Err(Error::NotFound(_))));
+            assert!(matches!(BackupDirectory::list(&Place::local(path)), Err(Error::NotFound(_))));
         }
     }
 }

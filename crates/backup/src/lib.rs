@@ -36,4 +36,3 @@ pub use new_backup::{NewBackup, Source, Start, Wanted, back_up};
 pub use restore::{Restore, Restored, restore};
 pub use signature::{Signature, Trust};
 pub use verify::{Problem, ProblemKind, Verified, verify};
-pub use {new_backup::back_up_at, restore::restore_at, verify::verify_at};

@@ -1,6 +1,6 @@
 //! Makes a backup: copies from a store what the directory lacks.
 
-use std::{collections::BTreeMap, io::Write, path::Path};
+use std::{collections::BTreeMap, io::Write};
 
 use bytes::Bytes;
 use lineate_consensus::LogBeginning;
@@ -92,7 +92,7 @@ impl NewBackup {
     }
 }
 
-/// Adds a backup to the directory `path`. `erased` is what was ever erased from the store.
+/// Adds a backup to a directory, which can be in an object store. `erased` is what was ever erased from the store.
 ///
 /// A part of the log is only reused if the store names its hash. The same id and the same indexes do not mean the same entries: a recovery
 /// replaces some, and so does a copy of the data directory. The last manifest that `trust` accepts only says since when
@@ -103,18 +103,6 @@ impl NewBackup {
 /// # Errors
 /// The source fails, the store lost a file that the backup must have, the directory cannot be used, or its disk is full.
 pub async fn back_up<S: Source>(
-    path: &Path,
-    start: Start,
-    erased: Erased,
-    source: &mut S,
-    trust: &dyn Trust,
-    on_progress: impl FnMut(Progress),
-) -> Result<NewBackup, S::Error> {
-    back_up_at(&Place::local(path), start, erased, source, trust, on_progress).await
-}
-
-/// Like [`back_up`], also to an object store.
-pub async fn back_up_at<S: Source>(
     place: &Place,
     start: Start,
     erased: Erased,
@@ -122,7 +110,7 @@ pub async fn back_up_at<S: Source>(
     trust: &dyn Trust,
     on_progress: impl FnMut(Progress),
 ) -> Result<NewBackup, S::Error> {
-    let directory = BackupDirectory::open_to_add_at(place, start.store_id)?;
+    let directory = BackupDirectory::open_to_add(place, start.store_id)?;
     let beginning = LogBeginning::decode(start.cut, start.log_record.clone()).map_err(Error::from)?;
     let missing = BTreeMap::new();
     let mut copying = Copying { directory: &directory, source, on_progress, copied_bytes: 0, missing };
@@ -133,7 +121,7 @@ pub async fn back_up_at<S: Source>(
         copying.file(Wanted::File(hash), &hash, progress).await?;
     }
     let mut contents = Contents::of_checkpoint(directory.blobs(), &beginning)?;
-    let mut earlier = BackupDirectory::list_at(place)?.into_iter().rev();
+    let mut earlier = BackupDirectory::list(place)?.into_iter().rev();
     if let Some(earlier) = earlier.find_map(|found| found.checked(trust).manifest.ok()) {
         contents.follow(directory.blobs(), earlier);
     }

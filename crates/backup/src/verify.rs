@@ -1,10 +1,7 @@
 //! Reads all files of all backups again, and compares their hashes with their names. Also finds backups that were removed
 //! (`docs/design/erasure-and-backup.md#signed-backups`), and those with parts of two logs.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_node::api::Progress;
 use lineate_os::Place;
@@ -77,22 +74,12 @@ impl ProblemKind {
 /// # Errors
 /// There are none, or a file cannot be read. Damage is not an error, but a [`Problem`].
 pub fn verify(
-    path: &Path,
-    trust: &dyn Trust,
-    expected: &[String],
-    on_progress: impl FnMut(Progress),
-) -> Result<Verified> {
-    verify_at(&Place::local(path), trust, expected, on_progress)
-}
-
-/// Like [`verify`], also in an object store.
-pub fn verify_at(
     place: &Place,
     trust: &dyn Trust,
     expected: &[String],
     mut on_progress: impl FnMut(Progress),
 ) -> Result<Verified> {
-    let directory = BackupDirectory::open_to_read_at(place)?;
+    let directory = BackupDirectory::open_to_read(place)?;
     let found = BackupDirectory::list_checked(place, trust)?;
     if found.is_empty() && expected.is_empty() {
         return Err(Error::NotFound(format!(

@@ -96,18 +96,13 @@ pub struct Restored {
     pub undefined_keys: BTreeSet<String>,
 }
 
-/// Restores a store. Backups that are not trusted count as damaged.
+/// Restores a store. Backups that are not trusted count as damaged. `place` is what [`Restore::backups`] names. Erasing rows again
+/// needs `expressions` if a stored training set takes keys from one.
 ///
 /// # Errors
 /// There is no such backup, it does not have the time, it is damaged or lacks files, it is not known what was erased later, or the target
 /// has a store or other files.
-pub async fn restore(request: Restore, trust: Arc<dyn Trust>, on_progress: OnProgress) -> Result<Restored> {
-    restore_at(Place::local(&request.backups), request, trust, on_progress, None).await
-}
-
-/// Like [`restore`], also from an object store. `place` is what [`Restore::backups`] names. Erasing rows again needs
-/// `expressions` if a stored training set takes keys from one.
-pub async fn restore_at(
+pub async fn restore(
     place: Place,
     request: Restore,
     trust: Arc<dyn Trust>,
@@ -133,7 +128,7 @@ fn make_store(
     trust: &dyn Trust,
     on_progress: &OnProgress,
 ) -> Result<(PathBuf, Restored, Erased)> {
-    let backups = BackupDirectory::open_to_read_at(place)?;
+    let backups = BackupDirectory::open_to_read(place)?;
     let found = BackupDirectory::list_checked(place, trust)?;
     let (name, manifest) = choose(&found, request)?;
     if !request.is_erased_complete {

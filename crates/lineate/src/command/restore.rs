@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use lineate_backup::{BackupDirectory, Erased, OnProgress, Restore, Restored, restore_at};
+use lineate_backup::{BackupDirectory, Erased, OnProgress, Restore, Restored, restore};
 use lineate_os::Place;
 use lineate_types::{Hash, TimestampUs};
 use serde_json::{Value, json};
@@ -98,7 +98,7 @@ pub(crate) async fn run(
     let request =
         Restore { backups, backup, at, target: into, erased, is_erased_complete, node, allow_missing };
     let expressions = crate::this_build::sql(None).map(|sql| sql.compile);
-    let restored = restore_at(place, request, Arc::new(verifiers.clone()), on_progress, expressions).await?;
+    let restored = restore(place, request, Arc::new(verifiers.clone()), on_progress, expressions).await?;
     for key in &restored.undefined_keys {
         let text = format!(
             "rows were also erased by the key of {key}, which the restored store does not define; apply its aggregates again \

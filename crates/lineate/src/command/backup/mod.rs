@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use lineate_backup::{
     BackupDirectory, Erased, Found, Manifest, NewBackup, ProblemKind, Progress, Pruned, Signature, Source,
-    Start, Verified, Wanted, back_up_at,
+    Start, Verified, Wanted, back_up,
 };
 use lineate_client::{
     Client, StoreCopy,
@@ -174,7 +174,7 @@ pub(crate) async fn run(
     };
     drop(bar);
     progress::advance_to(v1::Progress { phase: CHECKING_FOR_GAP.to_owned(), ..v1::Progress::default() });
-    let listed = progress::blocking(move |_| BackupDirectory::list_at(&place)).await?;
+    let listed = progress::blocking(move |_| BackupDirectory::list(&place)).await?;
     let found = listed.unwrap_or_else(|error| {
         failure::warn(&format!("the backup was made, but not checked for a gap: {error}"), output.format());
         Vec::new()
@@ -209,13 +209,13 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
     match arguments.action {
         Some(Action::List { directory }) => {
             let place = remote::place(&directory)?;
-            let found = progress::blocking(move |_| BackupDirectory::list_at(&place)).await??;
+            let found = progress::blocking(move |_| BackupDirectory::list(&place)).await??;
             output.report(&Listing { found })?;
         }
         Some(Action::Verify { directory, expect, verifiers }) => {
             let (trust, place) = (verifiers.clone(), remote::place(&directory)?);
             let checking = progress::blocking(move |show| {
-                lineate_backup::verify_at(&place, &trust, &expect, |step| show(shown(step)))
+                lineate_backup::verify(&place, &trust, &expect, |step| show(shown(step)))
             });
             let verified = checking.await??;
             let checked = Checked { caveat: verifiers.caveat(!verified.verifiers.is_empty()), verified };
@@ -227,7 +227,7 @@ pub(crate) async fn run_locally(arguments: Arguments, output: &mut Output) -> Re
         Some(Action::Prune { directory, keep }) => {
             let place = remote::place(&directory)?;
             let pruning = progress::blocking(move |_| {
-                BackupDirectory::open_to_prune_at(&place).and_then(|backups| backups.prune(keep as usize))
+                BackupDirectory::open_to_prune(&place).and_then(|backups| backups.prune(keep as usize))
             });
             let pruned = progress::patiently("removing backups", pruning).await??;
             output.report(&pruned)?;
@@ -246,7 +246,7 @@ async fn copy(
     let start = start(&server.copy.start)?;
     let erased = erased(client).await?;
     let trust = Verifiers::of_server(&server.copy.start.verifier)?;
-    back_up_at(place, start, erased, server, &trust, |progress| bar.show(&shown(progress))).await
+    back_up(place, start, erased, server, &trust, |progress| bar.show(&shown(progress))).await
 }
 
 /// What was ever erased from a store.
