@@ -2,6 +2,9 @@
 //!
 //! A single file is returned byte for byte as it is stored. Several are joined: the row groups of one file follow those
 //! of the file before, and a new footer lists all of them.
+//!
+//! Invariant: every release makes the same footer of the same files, whichever release wrote them. One node records the hash of the
+//! download, and any other serves it, also years later. So the footer has nothing that 0.19 cannot write.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
@@ -11,10 +14,12 @@ use lineate_state::{command::FileDraft, meta::DatasetState};
 use lineate_storage::blob::{BlobFile, BlobStore};
 use lineate_types::{Hash, Hasher, PieceHasher, limits};
 use parquet::{
-    basic::ColumnOrder,
     errors::{ParquetError, Result as ParquetResult},
-    file::metadata::{
-        FileMetaData, ParquetMetaData, ParquetMetaDataReader, ParquetMetaDataWriter, RowGroupMetaData,
+    file::{
+        metadata::{
+            FileMetaData, ParquetMetaData, ParquetMetaDataReader, ParquetMetaDataWriter, RowGroupMetaData,
+        },
+        statistics::Statistics,
     },
 };
 
@@ -198,7 +203,10 @@ fn too_many_row_groups() -> Error {
 fn moved(group: &RowGroupMetaData, number: i16, shift: i64) -> ParquetResult<RowGroupMetaData> {
     let columns = group.columns().iter().map(|column| {
         let dictionary = column.dictionary_page_offset().map(|offset| offset + shift);
-        let moved = column.clone().into_builder();
+        let mut moved = column.clone().into_builder();
+        if let Some(statistics) = column.statistics() {
+            moved = moved.set_statistics(without_nan_count(statistics.clone()));
+        }
         moved
             .set_data_page_offset(column.data_page_offset() + shift)
             .set_dictionary_page_offset(dictionary)
@@ -214,6 +222,16 @@ fn moved(group: &RowGroupMetaData, number: i16, shift: i64) -> ParquetResult<Row
         .build()
 }
 
+fn without_nan_count(statistics: Statistics) -> Statistics {
+    match statistics {
+        Statistics::Float(values) => Statistics::Float(values.with_nan_count(None)),
+        Statistics::Double(values) => Statistics::Double(values.with_nan_count(None)),
+        // Floats of 16 bits are stored as such arrays.
+        Statistics::FixedLenByteArray(values) => Statistics::FixedLenByteArray(values.with_nan_count(None)),
+        other => other,
+    }
+}
+
 fn footer(like: &FileMetaData, row_groups: Vec<RowGroupMetaData>) -> ParquetResult<Bytes> {
     let file = FileMetaData::new(
         like.version(),
@@ -221,19 +239,19 @@ fn footer(like: &FileMetaData, row_groups: Vec<RowGroupMetaData>) -> ParquetResu
         like.created_by().map(str::to_owned),
         like.key_value_metadata().cloned(),
         like.schema_descr_ptr(),
-        like.column_orders().cloned(),
+        None,
     );
     let mut bytes = Vec::new();
     ParquetMetaDataWriter::new(&mut bytes, &ParquetMetaData::new(file, row_groups)).finish()?;
-    keep_column_orders(&mut bytes, like.column_orders().map_or(&[], Vec::as_slice));
+    declare_orders_of_types(&mut bytes, like.schema_descr().num_columns());
     Ok(bytes.into())
 }
 
-/// Makes a footer declare the order of types for each column that has this order in the stored files.
+/// Makes a footer declare the order of its type for each column.
 ///
-/// The library ignores the orders that it is given, and declares the total order of IEEE 754 for all floats. The statistics of releases up to
-/// 0.19 do not follow that order. Their records also have the hash of the download, so no byte of it may change.
-fn keep_column_orders(footer: &mut [u8], stored: &[ColumnOrder]) {
+/// The library ignores the orders that it is given, and declares the total order of IEEE 754 for floats. Bounds in that order are also
+/// valid in the order of the type, whose readers take a zero for both zeros and ignore NaN. The reverse does not hold.
+fn declare_orders_of_types(footer: &mut [u8], columns: usize) {
     // The orders are the last field. After them come the end of the metadata, its length, and the magic bytes.
     const TRAILER_BYTES: usize = 1 + 4 + 4;
     // In Thrift's compact protocol: field 1 of a union, which is an empty struct.
@@ -241,10 +259,8 @@ fn keep_column_orders(footer: &mut [u8], stored: &[ColumnOrder]) {
 
     let end = footer.len().saturating_sub(TRAILER_BYTES);
     let (_, written) = footer.split_at_mut(end).0.as_rchunks_mut::<{ ORDER_OF_TYPE.len() }>();
-    for (written, stored) in written.iter_mut().rev().zip(stored.iter().rev()) {
-        if matches!(stored, ColumnOrder::TYPE_DEFINED_ORDER(_)) {
-            *written = ORDER_OF_TYPE;
-        }
+    for order in written.iter_mut().rev().take(columns) {
+        *order = ORDER_OF_TYPE;
     }
 }
 
@@ -255,7 +271,10 @@ mod tests {
         compute::concat_batches,
     };
     use lineate_storage::blob::MemBlobs;
-    use parquet::{arrow::arrow_reader::ParquetRecordBatchReaderBuilder, basic::SortOrder};
+    use parquet::{
+        arrow::arrow_reader::ParquetRecordBatchReaderBuilder,
+        basic::{ColumnOrder, SortOrder},
+    };
 
     use super::*;
     use crate::files::tests::store;
@@ -306,20 +325,23 @@ mod tests {
     }
 
     #[test]
-    fn a_joined_file_declares_the_column_orders_of_the_stored_ones() {
-        let floats: ArrayRef = Arc::new(Float64Array::from(vec![0.5]));
-        let rows = RecordBatch::try_from_iter([("float", floats), ("number", rows(0..1).column(0).clone())]);
-        let blobs = MemBlobs::new();
-        let file = stored(&blobs, &rows.expect("a table"));
-        let new = ParquetMetaDataReader::new().parse_and_finish(&BlobChunks(file.file)).expect("reads");
-        let (like, row_groups) = (new.file_metadata(), new.row_groups());
+    fn a_joined_file_has_the_orders_of_types_and_no_counts_of_nans() {
+        let floats: ArrayRef = Arc::new(Float64Array::from(vec![0.5, f64::NAN]));
+        let rows = RecordBatch::try_from_iter([("float", floats), ("number", rows(0..2).column(0).clone())]);
+        let (rows, blobs) = (rows.expect("a table"), MemBlobs::new());
+        let metadata_of = |count: usize| {
+            let file = DatasetFile::of((0..count).map(|_| stored(&blobs, &rows)).collect()).expect("opens");
+            ParquetMetaDataReader::new().parse_and_finish(&Bytes::from(bytes(file))).expect("reads")
+        };
+        let of_floats = |group: &RowGroupMetaData| group.column(0).statistics().expect("statistics").clone();
+        let (single, joined) = (metadata_of(1), metadata_of(2));
+        assert_eq!(of_floats(single.row_group(0)).nan_count_opt(), Some(1));
 
         let of_type = ColumnOrder::TYPE_DEFINED_ORDER(SortOrder::SIGNED);
-        for orders in [vec![of_type, of_type], vec![ColumnOrder::IEEE_754_TOTAL_ORDER, of_type]] {
-            let like = FileMetaData::new(2, 1, None, None, like.schema_descr_ptr(), Some(orders.clone()));
-            let written = footer(&like, row_groups.to_vec()).expect("a footer");
-            let read = ParquetMetaDataReader::new().parse_and_finish(&written).expect("reads");
-            assert_eq!(read.file_metadata().column_orders(), Some(&orders));
+        assert_eq!(joined.file_metadata().column_orders(), Some(&vec![of_type, of_type]));
+        for statistics in joined.row_groups().iter().map(of_floats) {
+            assert_eq!(statistics.nan_count_opt(), None);
+            assert_eq!(statistics.max_bytes_opt(), Some(0.5_f64.to_le_bytes().as_slice()));
         }
     }
 
