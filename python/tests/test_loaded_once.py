@@ -76,6 +76,11 @@ def test_a_stream_in_a_file_is_known_alone_and_among_others(shared):
         with pa.ipc.new_stream(name, rows.schema) as writer:
             writer.write_table(rows)
     assert [shared.ingest("streams", path) for path in ("a.arrows", "*.arrows", "b.arrows")] == [3, 2, 0]
+    # Another release of Arrow can write other bytes for the same rows.
+    for name, rows in {"a.arrows": table(), "b.arrows": table().slice(1), "c.arrows": table().slice(2)}.items():
+        with pa.ipc.new_stream(name, rows.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
+            writer.write_table(rows)
+    assert [shared.ingest("streams", "*.arrows") for _ in range(2)] == [1, 0]
 
 
 def test_a_partition_counts_from_inside_as_from_outside(shared):

@@ -2,20 +2,13 @@
 
 use std::{collections::BTreeMap, io::BufWriter, path::Path, sync::Arc};
 
-use arrow::{
-    array::RecordBatch,
-    error::ArrowError,
-    ipc::{
-        CompressionType,
-        writer::{IpcWriteOptions, StreamWriter},
-    },
-};
+use arrow::{array::RecordBatch, error::ArrowError};
 use lineate_client::v1::{Progress, progress::Unit};
 use lineate_connectors::delta::Snapshot;
 use lineate_sources::bucket;
 use object_store::{ObjectStore, local::LocalFileSystem, path::Path as Key};
 
-use super::{LocalCopy, temporary_file, unreadable};
+use super::{LocalCopy, lz4_stream::Lz4Stream, temporary_file, unreadable};
 use crate::{
     error::Error,
     remote::{self, Cleanup},
@@ -23,10 +16,8 @@ use crate::{
 
 /// The columns that order the rows of a table that `lineate export` wrote, beside `__commit_time`.
 const EXPORT_COLUMNS: [&str; 2] = ["__ordinal", "__load_time"];
-/// Stated, so that another default of the library does not change the bytes of a copy.
-const LZ4_BLOCK_BYTES: usize = 256 * 1024;
 
-/// Copies the current version, as an Arrow stream. The same version always has the same bytes, so a view skips it like a known file.
+/// Copies the current version, as an Arrow stream. A view knows such a stream by its rows, so it skips a version that it has.
 ///
 /// # Errors
 /// The table cannot be read or is the export of a view, or the disk is full.
@@ -63,11 +54,8 @@ pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> R
     let (file, path) = temporary_file(directory, &name)?;
     let unwritten =
         |cause: ArrowError| format!("its rows cannot be written to {}: {cause}", directory.display());
-    let mut writer = IpcWriteOptions::default()
-        .try_with_compression(Some(CompressionType::LZ4_FRAME))
-        .and_then(|options| options.try_with_lz4_block_size(Some(LZ4_BLOCK_BYTES)))
-        .and_then(|options| StreamWriter::try_new_with_options(BufWriter::new(file), &schema, options))
-        .map_err(|cause| failed(unwritten(cause)))?;
+    let mut writer =
+        Lz4Stream::begin(BufWriter::new(file), &schema).map_err(|cause| failed(unwritten(cause)))?;
     let phase = "reading the Delta table".to_owned();
     let mut progress = Progress { phase, unit: Unit::Rows.into(), ..Progress::default() };
     let mut write = |rows: RecordBatch| {
@@ -79,6 +67,6 @@ pub(super) fn copy(table: &Path, directory: &Path, show: &dyn Fn(Progress)) -> R
         writer.write(&rows).map_err(unwritten)
     };
     snapshot.read(&mut write).map_err(failed)?;
-    writer.finish().and_then(|()| writer.flush()).map_err(|cause| failed(unwritten(cause)))?;
+    writer.finish().map_err(|cause| failed(unwritten(cause)))?;
     Ok(LocalCopy { path, name })
 }

@@ -3,6 +3,8 @@
 #[cfg(feature = "connectors")]
 mod delta;
 mod finder;
+#[cfg(feature = "connectors")]
+mod lz4_stream;
 mod objects;
 mod tree;
 mod walk;

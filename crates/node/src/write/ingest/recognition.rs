@@ -128,8 +128,6 @@ impl Recognition {
     }
 
     fn identify(&self, files: &mut [Source]) -> Result<Vec<Notice>> {
-        // The report of a retried request finds the skipped ones of several files by their bytes.
-        let may_be_table = files.len() == 1;
         let would_count_twice = !replaces_its_rows(self.replica.meta().catalog(), &self.view);
         let mut by_content: BTreeMap<Hash, Vec<&mut Source>> = BTreeMap::new();
         for file in files.iter_mut().filter(|file| !self.is_known(&file.identity)) {
@@ -140,7 +138,7 @@ impl Recognition {
         for (content, mut files) in by_content {
             let Some(first) = files.first().map(|first| Source::clone(first)) else { continue };
             let loaded = loaded.remove(&content).unwrap_or_default();
-            let is_table = may_be_table && first.values.is_empty();
+            let is_table = first.values.is_empty();
             let tables = self.table_identities(&first, is_table, !loaded.is_empty())?;
             let table =
                 tables.iter().find(|table| self.is_known(table)).or(tables.first().filter(|_| is_table));
