@@ -301,3 +301,18 @@ def test_a_reading_that_a_caller_has_asked_for_keeps_its_source_retrying(warehou
             with pytest.raises(lineate.LineateError, match="it is retrying"):
                 warehouse.store.wait_for_source("retyped", timeout=0.5)
         assert view.status().error == error
+
+
+def test_reports_leave_out_the_error_of_a_source_that_has_only_retried(warehouse, tmp_path):
+    # Like most databases, SQLite quotes the value on which a view fails.
+    warehouse.run(f"""
+        CREATE TABLE paths (id, path); INSERT INTO paths VALUES (7, 'card-4711');
+        CREATE VIEW quoting AS SELECT id, {AT} AS at, json_extract('{{"n": 1}}', path) AS n FROM paths""")
+    program = Lineate(tmp_path, ("--addr", warehouse.store.address))
+    with warehouse.follow("quoting") as view:
+        assert "card-4711" in view.error("retrying")
+        checked = program.run("check", "source:quoting", "--markdown", "report.md", "--junit", "report.xml")
+    assert "card-4711" in checked.stdout
+    for name in ("report.md", "report.xml"):
+        published = (tmp_path / name).read_text()
+        assert "it has only retried" in published and "card-4711" not in published

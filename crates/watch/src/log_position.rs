@@ -25,12 +25,13 @@ impl LogPosition {
         Some(Self { commit_time: time.parse().ok()?, ordinal: ordinal.parse().ok()? })
     }
 
-    /// Replaces the position in a detail by the id of its prediction.
-    pub fn replace_by_id(detail: &mut String, id: &str) {
-        let Some(start) = detail.find(BEFORE_ORDINAL) else { return };
+    /// Removes the position from a detail, and returns the cause that names its prediction instead.
+    pub fn replace_by_id(detail: &mut String, id: &str) -> Option<String> {
+        let start = detail.find(BEFORE_ORDINAL)?;
         let is_plain = id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
         let word = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
-        detail.replace_range(start.., &format!("there is an example: `lineate explain {word}`"));
+        detail.replace_range(start.., "there is an example");
+        Some(format!("`lineate explain {word}`"))
     }
 }
 
@@ -43,8 +44,9 @@ mod tests {
         let position = LogPosition { commit_time: TimestampUs(1_700_000_000_000_001), ordinal: 17 };
         let mut detail = format!("it differs; {}", position.words());
         assert_eq!(LogPosition::in_detail(&detail), Some(position));
-        LogPosition::replace_by_id(&mut detail, "order 7");
-        assert_eq!(detail, "it differs; there is an example: `lineate explain 'order 7'`");
+        let cause = LogPosition::replace_by_id(&mut detail, "order 7");
+        assert_eq!(detail, "it differs; there is an example");
+        assert_eq!(cause.as_deref(), Some("`lineate explain 'order 7'`"));
         assert_eq!(LogPosition::in_detail(&detail), None);
     }
 }

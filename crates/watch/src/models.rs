@@ -31,7 +31,12 @@ impl AtRisk {
     pub(crate) fn add_to(self, result: &mut CheckResult) {
         result.models = self.models;
         if result.summary.state != State::Passed && !self.gaps.is_empty() {
-            let parts: Vec<String> = result.summary.detail.take().into_iter().chain(self.gaps).collect();
+            let mut parts = self.gaps;
+            // A cause is shown behind the detail, so the words that it explains must stay last.
+            let place = if result.summary.cause.is_some() { parts.len() } else { 0 };
+            if let Some(detail) = result.summary.detail.take() {
+                parts.insert(place, detail);
+            }
             result.summary.detail = Some(parts.join("; "));
         }
     }

@@ -28,9 +28,11 @@ pub(crate) async fn run(store: &Store, statement: &str, result: &mut CheckResult
     })
     .await?;
     // A result that an error leaves unknown names the models, too.
-    let outcome = count_rows(store, statement, result).await;
+    if let Err(error) = count_rows(store, statement, result).await {
+        result.summary.cause = Some(error.to_string());
+    }
     at_risk.add_to(result);
-    outcome
+    Ok(())
 }
 
 /// Fills in the summary.

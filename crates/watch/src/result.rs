@@ -44,8 +44,6 @@ pub struct CheckResult {
     pub models: Vec<String>,
     /// A query that finds the rows.
     pub query: String,
-    /// The error that made it unknown, or that of its source. It can quote rows, so it is not recorded.
-    pub cause: String,
 }
 
 /// The outcome of a check, or of one of its parts.
@@ -64,8 +62,12 @@ pub struct Finding {
     /// The start of the window in which it was measured.
     #[serde(with = "optional_time")]
     pub window: Option<TimestampUs>,
-    /// What there is to say, for people.
+    /// What there is to say, for people. It is recorded, sent in alerts and published in reports, so it quotes no row.
     pub detail: Option<String>,
+    /// What follows the detail for a caller who may read the rows, such as the error of a source. It can quote rows, so it is not
+    /// recorded.
+    #[serde(skip)]
+    pub cause: Option<String>,
     /// The id of a prediction with skew. It is a value of a row, so it is not recorded.
     #[serde(skip)]
     pub(crate) example: Option<String>,
@@ -90,13 +92,25 @@ impl Finding {
     /// The statistic of the share of predictions that differ from training.
     pub(crate) const SKEW: &str = "skew";
 
-    /// Puts its example into the detail, for a caller who may read the rows.
+    /// Makes its example the cause, for a caller who may read the rows.
     #[must_use]
     pub fn with_example(mut self) -> Self {
         if let Some((detail, id)) = self.detail.as_mut().zip(self.example.take()) {
-            LogPosition::replace_by_id(detail, &id);
+            self.cause = LogPosition::replace_by_id(detail, &id);
         }
         self
+    }
+
+    /// Leaves out all that can quote rows. The detail then says where to find the cause.
+    pub(crate) fn without_cause(mut self) -> Self {
+        if let Some((detail, _)) = self.detail.as_mut().zip(self.cause.take()) {
+            detail.push_str("; `lineate check` says why");
+        }
+        Self { example: None, ..self }
+    }
+
+    pub(crate) fn caused_by(self, error: &crate::Error) -> Self {
+        Self { cause: Some(error.to_string()), ..self }
     }
 
     pub(crate) fn is_skew(&self) -> bool {
@@ -129,7 +143,9 @@ impl Finding {
         let worst: Vec<&Self> = findings.iter().filter(|finding| finding.state == state).collect();
         let detail = match worst.as_slice() {
             _ if state == State::Passed => otherwise,
-            [Self { column, detail: Some(detail), .. }] => format!("{column}: {detail}"),
+            [Self { column, detail: Some(detail), cause, .. }] => {
+                return Self { cause: cause.clone(), ..Self::new("", state, format!("{column}: {detail}")) };
+            }
             _ => {
                 let mut names: Vec<&str> = worst.iter().map(|finding| finding.column.as_str()).collect();
                 let mut seen = BTreeSet::new();
@@ -146,18 +162,8 @@ impl Finding {
 
 impl CheckResult {
     pub(crate) fn new(project: &Name, check: String, checked_at: TimestampUs, summary: Finding) -> Self {
-        let (findings, models, query, cause) = Default::default();
-        Self {
-            project: project.clone(),
-            check,
-            checked_at,
-            since: None,
-            summary,
-            findings,
-            models,
-            query,
-            cause,
-        }
+        let (findings, models, query) = Default::default();
+        Self { project: project.clone(), check, checked_at, since: None, summary, findings, models, query }
     }
 
     /// What an alert says: the state, and the parts that fail.

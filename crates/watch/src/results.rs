@@ -42,7 +42,7 @@ pub(crate) struct Row {
 
 impl Row {
     pub(crate) fn new(check: &str, at: TimestampUs, finding: Finding) -> Self {
-        let finding = Finding { column: finding.recorded_column(), ..finding };
+        let finding = Finding { column: finding.recorded_column(), ..finding.without_cause() };
         Self { check: check.to_owned(), checked_at: Some(at), finding, ..Self::default() }
     }
 
@@ -54,10 +54,9 @@ impl Row {
         }
     }
 
-    /// The row as it is read back. It is written as JSON, which has no example, and null for a number that is not finite.
+    /// The row as it is read back. It is written as JSON, which has null for a number that is not finite.
     pub(crate) fn as_stored(&self) -> Self {
         let mut row = self.clone();
-        row.finding.example = None;
         row.finding.value = row.finding.value.filter(|value| value.is_finite());
         row.finding.limit = row.finding.limit.filter(|limit| limit.is_finite());
         row

@@ -25,7 +25,7 @@ const DOUBT: &str = "(doubt)";
 
 const NOT_REACHED: &str = "no server has reached it yet";
 const NOT_READ: &str = "nothing was read since it was started again";
-const ONLY_RETRIED: &str = "it has only retried since it was started; `lineate check` says why";
+const ONLY_RETRIED: &str = "it has only retried since it was started";
 /// How the notices begin that name a field or a value of a condition.
 const NEVER_MET: &str = "no message has had ";
 
@@ -53,7 +53,7 @@ pub(crate) async fn run(
     let (node, project, name) = (node.clone(), result.project.clone(), view.clone());
     let models = blocking(move || Ok(risks.get(&node, &project, &name))).await?;
     result.findings = findings(&status, has_worked, &before);
-    if let Some((finding, why)) = result.findings.last_mut().zip(drift.as_ref()) {
+    if let Some((finding, why)) = result.findings.last_mut().zip(drift) {
         // A part of its own gets an alert also if the source has failed for another reason until now.
         *finding = Finding::new(DRIFT, State::Failed, format!("it has stopped: {why}"));
     }
@@ -70,7 +70,6 @@ pub(crate) async fn run(
     if status.rejected > 0 {
         result.query = format!(r#"SELECT * FROM "{}"."{view}_rejected" LIMIT 100"#, result.project);
     }
-    result.cause = status.error.filter(|_| drift.is_none()).unwrap_or_default();
     models.add_to(result);
     Ok(())
 }
@@ -208,7 +207,7 @@ pub(crate) fn is_premature(result: &CheckResult) -> bool {
         .any(|finding| finding.column == STATE && finding.detail.as_deref().is_some_and(is_early))
 }
 
-/// What is wrong. `before` is what the last result has found. The state is last, because the cause is appended to its text.
+/// What is wrong. `before` is what the last result has found. The state is last, because its cause ends the summary.
 fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<Finding> {
     let view = &status.view;
     let rejected = (status.rejected > 0).then(|| {
@@ -224,29 +223,31 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
     let has_failed = earlier_state.is_some_and(|finding| finding.state == State::Failed);
     let is_overdue = has_failed || status.retrying_for.is_some_and(|retrying| retrying.0 >= RETRY_LIMIT.0);
     let state = match status.state {
-        SourceState::Stopped => Some((State::Failed, "it has stopped; `lineate check` says why")),
-        SourceState::Retrying if is_overdue => {
-            Some((State::Failed, "its retries keep failing; `lineate check` says why"))
-        }
+        SourceState::Stopped => Some((State::Failed, "it has stopped")),
+        SourceState::Retrying if is_overdue => Some((State::Failed, "its retries keep failing")),
         SourceState::Paused => Some((State::Unknown, "it is paused")),
         SourceState::Following if !status.is_observed => Some((State::Unknown, NOT_REACHED)),
         SourceState::Retrying if is_unproven => Some((State::Unknown, ONLY_RETRIED)),
         SourceState::Following if is_unproven && earlier_state.is_some() => Some((State::Unknown, NOT_READ)),
         SourceState::Following | SourceState::Retrying => None,
     };
-    let state = state.map(|(state, detail)| Finding::new(STATE, state, detail));
+    let has_error = matches!(status.state, SourceState::Stopped | SourceState::Retrying);
+    let cause = status.error.clone().filter(|_| has_error);
+    let state = state.map(|(state, detail)| Finding { cause, ..Finding::new(STATE, state, detail) });
     [rejected, doubt, state].into_iter().flatten().collect()
 }
 
 fn summary(status: &SourceStatus, findings: &[Finding]) -> Finding {
     let details: Vec<&str> = findings.iter().filter_map(|finding| finding.detail.as_deref()).collect();
     let summary = match findings.iter().map(|finding| finding.state).max() {
-        Some(worst) => Finding::new("", worst, details.join("; ")),
-        None if status.state == SourceState::Retrying => Finding::new(
-            "",
-            State::Passed,
-            "it began to retry less than five minutes ago; `lineate check` says why",
-        ),
+        Some(worst) => Finding {
+            cause: findings.last().and_then(|finding| finding.cause.clone()),
+            ..Finding::new("", worst, details.join("; "))
+        },
+        None if status.state == SourceState::Retrying => Finding {
+            cause: status.error.clone(),
+            ..Finding::new("", State::Passed, "it began to retry less than five minutes ago")
+        },
         None => Finding::new("", State::Passed, "it is following, and nothing is rejected"),
     };
     match status.lag {
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_outcome_follows_from_the_status_and_quotes_no_error() {
+    fn the_outcome_follows_from_the_status_and_only_a_cause_has_the_error() {
         let in_state = |state| SourceStatus { state, error: Some("card 4711".into()), ..following() };
         let retrying = |seconds: i64| SourceStatus {
             retrying_for: Some(DurationUs(seconds * 1_000_000)),
@@ -314,7 +315,11 @@ mod tests {
             let whole = summary(&status, &found);
             let columns: String = found.iter().map(|finding| finding.column.as_str()).collect();
             assert_eq!((whole.state, columns.as_str()), (state, parts), "{status:?}");
-            assert!(!format!("{whole:?} {found:?}").contains("4711"), "{status:?}");
+            let has_error = matches!(status.state, SourceState::Stopped | SourceState::Retrying);
+            assert_eq!(whole.cause.as_deref(), has_error.then_some("card 4711"), "{status:?}");
+            let published: Vec<Finding> =
+                found.into_iter().chain([whole]).map(Finding::without_cause).collect();
+            assert!(!format!("{published:?}").contains("4711"), "{status:?}");
         }
     }
 }

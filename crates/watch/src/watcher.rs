@@ -89,9 +89,8 @@ impl Watcher {
         at: Option<TimestampUs>,
     ) -> Result<CheckResult> {
         let present = Present::of(&store.node).await?;
-        let (times, unknown) =
-            ((present, at.unwrap_or(present.now)), "it cannot be computed; `lineate check` says why");
-        let unknown = Finding::new("", State::Unknown, unknown);
+        let times = (present, at.unwrap_or(present.now));
+        let unknown = Finding::new("", State::Unknown, "it cannot be computed");
         let mut result = CheckResult::new(&defined.project, defined.watch.name(), present.now, unknown);
         let outcome = match &defined.watch {
             Watch::View(watch) => match watch.fresh {
@@ -109,7 +108,7 @@ impl Watcher {
             }
         };
         if let Err(error) = outcome {
-            result.cause = error.to_string();
+            result.summary = result.summary.caused_by(&error);
         }
         Ok(result)
     }

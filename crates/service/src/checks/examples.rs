@@ -9,7 +9,7 @@ use lineate_proto::v1::{CheckReport, CheckResult, ListChecksRequest};
 use lineate_types::TimestampUs;
 use lineate_watch::LogPosition;
 
-use super::{list, title};
+use super::{add_cause, list, title};
 use crate::{App, Result, messages::parse, reads::Action};
 
 /// How long a result waits for its examples.
@@ -35,7 +35,8 @@ pub async fn name_examples(app: &App, result: &mut CheckResult) -> BTreeMap<Stri
     let Ok(Ok(ids)) = read else { return of_features };
     for finding in &mut result.findings {
         if let Some(id) = LogPosition::in_detail(&finding.detail).and_then(|position| ids.get(&position)) {
-            LogPosition::replace_by_id(&mut finding.detail, id);
+            let cause = LogPosition::replace_by_id(&mut finding.detail, id);
+            add_cause(finding, cause);
             of_features.insert(finding.column.clone(), id.clone());
         }
     }

@@ -260,34 +260,40 @@ fn with_definition(result: v1::CheckResult, defined: &DefinedWatch) -> v1::Check
 }
 
 fn message(result: CheckResult) -> v1::CheckResult {
-    let CheckResult { project, check, checked_at, since, summary, findings, models, query, cause, .. } =
-        result;
-    let finding =
-        |Finding { column, state, statistic, value, limit, window, detail, .. }: Finding| CheckFinding {
-            column,
-            state: state.as_str().to_owned(),
-            statistic: statistic.unwrap_or_default(),
-            value,
-            limit,
-            window_us: window.map(|window| window.0),
-            // The caller may read the rows that the cause can quote.
-            detail: match detail
-                .as_deref()
-                .and_then(|detail| detail.strip_suffix("; `lineate check` says why"))
-            {
-                Some(what) if !cause.is_empty() => format!("{what}: {cause}"),
-                _ => detail.unwrap_or_default(),
-            },
-        };
+    let CheckResult { project, check, checked_at, since, summary, findings, models, query } = result;
     v1::CheckResult {
         project: project.to_string(),
         check,
-        summary: Some(finding(summary)),
-        findings: findings.into_iter().map(Finding::with_example).map(finding).collect(),
+        summary: Some(finding_message(summary)),
+        findings: findings.into_iter().map(Finding::with_example).map(finding_message).collect(),
         models,
         query,
         checked_at_us: Some(checked_at.0),
         since_us: since.map(|since| since.0),
         ..v1::CheckResult::default()
+    }
+}
+
+fn finding_message(finding: Finding) -> CheckFinding {
+    let Finding { column, state, statistic, value, limit, window, detail, cause, .. } = finding;
+    let mut message = CheckFinding {
+        column,
+        state: state.as_str().to_owned(),
+        statistic: statistic.unwrap_or_default(),
+        value,
+        limit,
+        window_us: window.map(|window| window.0),
+        detail: detail.unwrap_or_default(),
+        cause: String::new(),
+    };
+    add_cause(&mut message, cause);
+    message
+}
+
+/// The caller may read the rows that a cause can quote. It also ends the detail, so that the detail alone is a whole answer.
+fn add_cause(finding: &mut CheckFinding, cause: Option<String>) {
+    if let Some(cause) = cause {
+        finding.detail = format!("{}: {cause}", finding.detail);
+        finding.cause = cause;
     }
 }

@@ -113,7 +113,6 @@ pub(crate) async fn run(
             result.query = log.query(window);
             let compared = Compared { node: &store.node, baselines, monitor, log, window, present, parts };
             skew = skew::report(&compared, &joins).await;
-            result.cause = skew.cause.take().unwrap_or_default();
             let which_rows = reference.as_ref().and_then(|set| which_rows(set, parts));
             match compared.run(reference, &of_other_sets).await {
                 Ok(found) => {
@@ -121,23 +120,15 @@ pub(crate) async fn run(
                     comparison.caveats.extend(which_rows);
                 }
                 Err(error) => {
-                    result.cause = error.to_string();
-                    findings.push(Finding::new(
-                        "(predictions)",
-                        State::Unknown,
-                        "they cannot be compared; `lineate check` says why",
-                    ));
+                    let unknown = Finding::new("(predictions)", State::Unknown, "they cannot be compared");
+                    findings.push(unknown.caused_by(&error));
                 }
             }
             match labels::findings(store, monitor, log, (present, at)).await {
                 Ok(of_labels) => findings.extend(of_labels),
                 Err(error) => {
-                    result.cause = error.to_string();
-                    findings.push(Finding::new(
-                        "(labels)",
-                        State::Unknown,
-                        "they cannot be read; `lineate check` says why",
-                    ));
+                    let unknown = Finding::new("(labels)", State::Unknown, "they cannot be read");
+                    findings.push(unknown.caused_by(&error));
                 }
             }
         }
@@ -149,7 +140,7 @@ pub(crate) async fn run(
     result.findings = [skew.findings, of_columns, changed, findings].concat();
     result.summary = Finding { window: Some(window.start), ..Finding::summary(&result.findings, passed) };
     if let Some(detail) = &mut result.summary.detail
-        && result.cause.is_empty()
+        && result.findings.iter().all(|finding| finding.cause.is_none())
     {
         detail.extend(skew.remarks.iter().chain(&caveats).map(|caveat| format!("; {caveat}")));
     }

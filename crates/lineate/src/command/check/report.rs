@@ -13,24 +13,15 @@ use crate::output::{
 pub(super) const TITLES: [&str; 6] = ["state", "about", "statistic", "value", "limit", "detail"];
 /// The most findings of a check in a terminal. The other formats have all.
 const SHOWN: usize = 20;
-/// In a detail, the server puts the text of an error behind one of these and a colon.
-const BEFORE_CAUSE: [&str; 7] = [
-    "it cannot be computed",
-    "they cannot be compared",
-    "they cannot be read",
-    "it has stopped",
-    "there is an example",
-    "its retries keep failing",
-    "it began to retry less than five minutes ago",
-];
 
-/// Removes the errors that made checks unknown, and those of sources. They can quote rows, and the readers of a file may have no access to those.
+/// Removes the causes, such as the errors of sources. They can quote rows, and the readers of a file may have no access to those.
 pub(super) fn without_causes(mut report: CheckReport) -> CheckReport {
     for result in &mut report.results {
-        for CheckFinding { detail, .. } in result.summary.iter_mut().chain(&mut result.findings) {
-            let starts = BEFORE_CAUSE.map(|words| Some(detail.find(&format!("{words}: "))? + words.len()));
-            if let Some(start) = starts.into_iter().flatten().min() {
-                detail.replace_range(start.., "; `lineate check` says why");
+        for CheckFinding { detail, cause, .. } in result.summary.iter_mut().chain(&mut result.findings) {
+            if !cause.is_empty() {
+                let harmless = detail.strip_suffix(&format!(": {cause}")).unwrap_or_default();
+                *detail = format!("{harmless}; `lineate check` says why");
+                cause.clear();
             }
         }
     }
@@ -194,5 +185,29 @@ impl Report for CheckReport {
             "passed": self.results.iter().all(has_passed),
             "checks": self.results.iter().map(result_document).collect::<Vec<_>>(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_published_report_has_no_cause() {
+        let finding = |detail: &str, cause: &str| CheckFinding {
+            detail: detail.to_owned(),
+            cause: cause.to_owned(),
+            ..CheckFinding::default()
+        };
+        let report = |first: CheckFinding| {
+            let findings = vec![first.clone(), finding("failed: amount", "")];
+            CheckReport {
+                results: vec![CheckResult { summary: Some(first), findings, ..CheckResult::default() }],
+            }
+        };
+        assert_eq!(
+            without_causes(report(finding("it is broken: bad path: card-4711", "bad path: card-4711"))),
+            report(finding("it is broken; `lineate check` says why", ""))
+        );
     }
 }

@@ -31,8 +31,6 @@ pub(super) struct SkewReport {
     pub(super) findings: Vec<Finding>,
     /// For the summary.
     pub(super) remarks: Vec<String>,
-    /// The error that made it unknown.
-    pub(super) cause: Option<String>,
     /// Whether something was not measured.
     has_gap: bool,
 }
@@ -50,9 +48,9 @@ pub(super) async fn report(compared: &Compared<'_>, joins: &[TrainingJoin]) -> S
     let mut report = SkewReport::default();
     if let Err(error) = measure(compared, joins, limit, &mut report).await {
         if limit.is_some() {
-            report.cause = Some(error.to_string());
-            let why = "they cannot be compared; `lineate check` says why";
-            report.add_gap(limit, why.to_owned());
+            report.add_unknown(
+                Finding::new(ALL_FEATURES, State::Unknown, "they cannot be compared").caused_by(&error),
+            );
         } else {
             report.remarks.push("skew cannot be measured, and a monitor with `max_skew` says why".to_owned());
         }
@@ -234,11 +232,15 @@ impl SkewReport {
     fn add_gap(&mut self, limit: Option<f64>, why: String) {
         self.has_gap = true;
         if limit.is_some() {
-            // The column is the key of a recorded finding, so only the last gap is named.
-            self.findings.retain(|finding| finding.column != ALL_FEATURES);
-            self.findings.push(Finding::new(ALL_FEATURES, State::Unknown, why));
+            self.add_unknown(Finding::new(ALL_FEATURES, State::Unknown, why));
         } else {
             self.remarks.push(why);
         }
+    }
+
+    /// The column is the key of a recorded finding, so only the last one of a column is kept.
+    fn add_unknown(&mut self, unknown: Finding) {
+        self.findings.retain(|finding| finding.column != unknown.column);
+        self.findings.push(unknown);
     }
 }
