@@ -19,6 +19,8 @@ CONDA = {"kubernetes-server": "1.34.3", "kubernetes-client": "1.34.3", "etcd": "
 DEBIAN = ("bubblewrap", "dnsmasq-base", "haproxy", "iproute2", "jq", "curl", "nftables", "procps", "prometheus")
 OPERATIONS = ("placement", "scaling", "restore", "recovery", "adoption", "reapplying", "opening", "monitoring")
 FAULTS = ("rolling", "vanish", "partitions", "delay")
+# These begin with the earlier release. Its clients stay meanwhile, because a client refuses a server that is older than itself.
+UPGRADES = ("operations.adoption", "operations.reapplying")
 
 
 @functools.cache
@@ -39,11 +41,14 @@ def tools() -> dict[str, str]:
 def test_drill(drill: str, tmp_path: Path) -> None:
     assert os.geteuid() == 0, "the drills make network namespaces, which needs root"
     (tmp_path / "lineate").symlink_to(binary())
+    package = ROOT / "python"
+    if drill in UPGRADES:
+        package = Path(os.environ.get("LINEATE_EARLIER_PYTHON", package)).resolve()
     # No proxy, credential or cluster of the caller gets in.
     env = tools() | {
         "PATH": f"{tmp_path}:{tools()['PATH']}",
         "HOME": str(tmp_path),
-        "PYTHONPATH": f"{ROOT}/python:{ROOT}/python/tests:{Path(__file__).parent}",
+        "PYTHONPATH": f"{package}:{ROOT}/python/tests:{Path(__file__).parent}",
         "LINEATE_BIN": str(binary()),
         "LINEATE_EARLIER_BIN": os.path.abspath(os.environ.get("LINEATE_EARLIER_BIN", binary())),
     }

@@ -218,7 +218,7 @@ def _installed_before_chart(release: Release, *, is_open: bool) -> Iterator[None
     else:
         grant = release.pod(1).exec("lineate access grant admin --role operate --format json")
         os.environ["LINEATE_TOKEN"] = json.loads(grant)["token"]
-    release.define()
+    release.define('"$LINEATE_EARLIER_BIN"')
     volumes, clients = release.volumes(), Clients(balanced=False)
     yield
     release.wait_for_job("join", "complete")

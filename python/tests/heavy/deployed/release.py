@@ -49,9 +49,9 @@ class Release:
     def sign_in(self) -> None:
         os.environ["LINEATE_TOKEN"] = secret("lineate-operator")["token"]
 
-    def define(self) -> None:
-        sh("lineate apply -", VIEWS)
-        sh("lineate push v", '{"k": 0, "ts": "2024-01-01T00:00:00Z", "x": 0}')
+    def define(self, program: str = "lineate") -> None:
+        sh(f"{program} apply -", VIEWS)
+        sh(f"{program} push v", '{"k": 0, "ts": "2024-01-01T00:00:00Z", "x": 0}')
 
     def pod(self, name: int | str) -> Pod:
         return self.kubelet.newest(f"lineate-{name}")
