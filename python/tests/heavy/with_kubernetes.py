@@ -19,7 +19,7 @@ CONDA = {"kubernetes-server": "1.34.3", "kubernetes-client": "1.34.3", "etcd": "
 DEBIAN = ("bubblewrap", "dnsmasq-base", "haproxy", "iproute2", "jq", "curl", "nftables", "procps", "prometheus")
 OPERATIONS = ("placement", "scaling", "restore", "recovery", "adoption", "reapplying", "opening", "monitoring")
 FAULTS = ("rolling", "vanish", "partitions", "delay")
-# These begin with the earlier release. Its clients stay meanwhile, because a client refuses a server that is older than itself.
+# These begin with the earlier release, whose clients stay: a client refuses a server that is older than itself.
 UPGRADES = ("operations.adoption", "operations.reapplying")
 
 
