@@ -18,13 +18,13 @@ def test_both_find_the_column_that_changed_and_none_otherwise(shop):
     random, today = np.random.default_rng(33), pd.Timestamp.now("UTC").floor("D")
 
     def load(days_ago, factor=1):
-        """New values for all customers. Every tenth has no amount."""
+        """New values for all customers. Every tenth has no amount. Returns labels at the end of that day."""
         rows = pd.DataFrame({"customer_id": range(CUSTOMERS), "date": today - pd.Timedelta(days=days_ago)})
         rows["amount"] = np.where(rows.index % 10 == 0, np.nan, factor * random.gamma(3.0, 10.0, CUSTOMERS))
         rows["purchases"] = random.poisson(8, CUSTOMERS)
         rows["total"] = random.gamma(8.0, 30.0, CUSTOMERS)
         store.ingest("purchases", rows)
-        return rows[["customer_id", "date"]]
+        return rows[["customer_id"]].assign(date=rows["date"] + pd.Timedelta(days=1))
 
     def changed_for_a_new_version():
         model = store.register_model("loyalty", datasets=[training_set])
