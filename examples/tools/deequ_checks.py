@@ -1,4 +1,4 @@
-"""PyDeequ checks a training set that was exported to Parquet. It needs Java, but no connection to Lineate.
+"""PyDeequ checks a training set that was exported to Parquet. It needs Java 17, but no connection to Lineate.
 
     pip install pydeequ==1.4.0 "pyspark==3.5.*"
     mvn dependency:copy -Dartifact=com.amazon.deequ:deequ:2.0.7-spark-3.5 -DoutputDirectory=.

@@ -29,7 +29,8 @@ def expected_metrics(labels, purchases):
 
 
 def test_deequ_passes_a_good_training_set_and_finds_cents_and_repeated_labels(shop):
-    installed.required("java")
+    # Spark 3.5 does not start on Java 25.
+    java = installed.conda("java-17", "openjdk=17").parent
     tool, jar = environment("pydeequ"), installed.jar("com.amazon.deequ", "deequ", "2.0.7-spark-3.5")
     in_cents, repeated = PURCHASES.assign(amount=PURCHASES["amount"] * 100), pd.concat([LABELS, LABELS[:10]])
     cases = {"good": (LABELS, PURCHASES), "broken": (repeated, in_cents)}
@@ -40,7 +41,7 @@ def test_deequ_passes_a_good_training_set_and_finds_cents_and_repeated_labels(sh
         shop.client.json("dataset", "pull", training_set.name, "--output", file)
 
     options = ["--master", "local[1]", "--jars", jar, *(word for one in SETTINGS for word in ("--conf", one))]
-    variables = shop.variables(tool, SPARK_VERSION="3.5", SPARK_LOCAL_IP="127.0.0.1")
+    variables = shop.variables(tool, JAVA_HOME=str(java), SPARK_VERSION="3.5", SPARK_LOCAL_IP="127.0.0.1")
     printed = tool.run("spark-submit", *options, EXAMPLES / "deequ_checks.py", *files, cwd=shop.directory, **variables)
     good, broken = (json.loads(line) for line in printed.splitlines() if line.startswith("{"))
 
