@@ -190,7 +190,7 @@ def test_a_constant_from_elsewhere_leaves_a_decimal_exact(store: lineate.Store, 
         (f"SELECT array_has([{BIG}], x) FROM t", "write an exponent"),
         (f"SELECT array_append([1.5], {BIG})", "write an exponent"),
         *((f"SELECT {it}", f"`{it}` is not a number") for it in ("0b101", "0o17", "0X1F")),
-        *((f"SELECT {it}", "Unexpected character '_'") for it in ("1__000", "1._5", "3_a")),
+        *((f"SELECT {it}", "Unexpected character '_'") for it in ("1__000", "1._5")),
         ("SELECT nvl2(n, [1], true) FROM t", "must have one type"),
         ("SELECT n = ANY(SELECT i FROM t) FROM t", "write it as a join"),
         ("SELECT count(CASE WHEN n > ALL(SELECT i FROM t) THEN 1 END) FROM t", "write it as a join"),
@@ -208,8 +208,8 @@ def test_values_hold_a_long_number_and_a_fraction(store: lineate.Store) -> None:
 
 
 def test_an_alias_can_follow_a_number_without_a_space(store: lineate.Store) -> None:
-    found = store.sql('SELECT 1a, 2e, 0b, 5 _000, 6"_0", 1_000k, 1e1_0m').to_arrow().to_pylist()
-    assert found == [{"a": 1, "e": 2, "b": 0, "_000": 5, "_0": 6, "k": 1000, "m": 1e10}]
+    found = store.sql('SELECT 1a, 2e, 3_a, 4_x, 7e_y, 0b, 5 _000, 6"_0", 1_000k, 1e1_0m').to_arrow().to_pylist()
+    assert found == [{"a": 1, "e": 2, "_a": 3, "_x": 4, "e_y": 7, "b": 0, "_000": 5, "_0": 6, "k": 1000, "m": 1e10}]
 
 
 def test_a_constant_of_an_outer_query(store: lineate.Store) -> None:

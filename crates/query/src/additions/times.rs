@@ -20,6 +20,7 @@ use datafusion::{
 };
 
 use super::function::{Function, Parameter};
+use crate::corrections::check_calendar;
 
 pub(super) const MULTIPLY_INTERVAL: &str = "multiply_interval";
 /// Up to here, a time is in the calendar with any offset.
@@ -167,6 +168,7 @@ fn zone_named(name: &str) -> EngineResult<Tz> {
 
 fn dates(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
     let [times] = take_function_args("date", arguments)?;
+    check_calendar(times)?;
     Ok(cast(times.as_ref(), &DataType::Date32)?)
 }
 

@@ -34,6 +34,7 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use lineate_types::Revision;
+pub(crate) use released::{check_calendar, with_whole_microseconds};
 use scalar::decimals::is_rounded_call;
 pub(crate) use scalar::{
     follows_local_clock, has_float, has_length, has_long_number, is_far, keep_digits, with_compared_numbers,
@@ -84,7 +85,7 @@ pub(crate) fn for_statements(
     } else {
         relational::AFTER_CORRECTIONS_MERGING_KEYS
     };
-    let optimizer = [own, released::optimizer_rules(), vec![Arc::new(scalar::LateKeys)]].concat();
+    let optimizer = [own, released::optimizer_rules(revision), vec![Arc::new(scalar::LateKeys)]].concat();
     let mut analyzer: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![
         Arc::new(released::RECURSIVE_TYPES),
         Arc::new(ResolveGroupingFunction::new()),
@@ -93,13 +94,16 @@ pub(crate) fn for_statements(
         Arc::new(TypeCoercion::new()),
         Arc::new(relational::AFTER_COERCION),
         Arc::new(scalar::CorrectValues(rules)),
-        Arc::new(released::RESTORE_VALUES),
+        Arc::new(released::RestoreValues(revision)),
         Arc::new(after_corrections),
         Arc::new(relational::PASS_KEYS),
         Arc::new(relational::RENAME_COMPARED),
     ];
     if !revision.keeps_floats() {
         analyzer.insert(1, Arc::new(released::MixedValues));
+    }
+    if !revision.corrects_rare_forms() {
+        analyzer.insert(1, Arc::new(released::HIDE_OFFSETS));
     }
     engine.with_optimizer_rules(optimizer).with_analyzer_rules(analyzer)
 }
@@ -156,7 +160,7 @@ pub(crate) fn simplified(
     }
     let typed = scalar::choose_types(planned, schema, rules)?.data;
     let corrected = scalar::correct_values(typed, schema, rules)?.data;
-    Ok(simplifier.simplify(released::restore_values(corrected, schema)?)?)
+    Ok(simplifier.simplify(released::restore_values(corrected, schema, rules.revision)?)?)
 }
 
 /// Whether [wide](Rules::is_wide) rules could give a value for a row for which a planned expression fails.

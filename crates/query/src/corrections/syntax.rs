@@ -9,7 +9,7 @@ use datafusion::sql::{
         dialect::{Dialect, GenericDialect, Precedence},
         keywords::Keyword::{DISTINCT, FROM, IS, NOT},
         parser::{Parser, ParserError},
-        tokenizer::{Token, TokenWithSpan},
+        tokenizer::{Location, Token, TokenWithSpan, Tokenizer, TokenizerError},
     },
 };
 use lineate_types::Revision;
@@ -36,6 +36,37 @@ pub(crate) fn distinct_from(
         GenericDialect.prec_unknown()
     };
     Some(parser.parse_subexpr(precedence).map(|right| operator(left.clone().into(), right.into())))
+}
+
+/// Splits a statement into tokens. An alias can follow a number without a space, even one like that in `3_a`, which the tokenizer refuses.
+///
+/// # Errors
+/// It is not SQL.
+pub(crate) fn tokenize(dialect: &dyn Dialect, sql: &str) -> Result<Vec<TokenWithSpan>, TokenizerError> {
+    let tokens = |sql: &str| Tokenizer::new(dialect, sql).tokenize_with_location();
+    let (mut spaced, mut rest) = (String::new(), sql);
+    loop {
+        match tokens(rest) {
+            Err(failure) if let Some(start) = start_of_alias(rest, failure.location) => {
+                spaced.extend([&rest[..start], " "]);
+                rest = &rest[start..];
+            }
+            result if spaced.is_empty() => return result,
+            _ => return tokens(&(spaced + rest)),
+        }
+    }
+}
+
+/// Where the alias begins, if a place has its underscore, and that comes right after a number, or after a number and an `e`.
+fn start_of_alias(sql: &str, place: Location) -> Option<usize> {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let of_lines: usize =
+        sql.split_inclusive('\n').take(place.line.checked_sub(1)? as usize).map(str::len).sum();
+    let (in_line, _) = sql[of_lines..].char_indices().nth(place.column.checked_sub(1)? as usize)?;
+    let (before, after) = sql.split_at(of_lines + in_line);
+    let before = before.strip_suffix(['e', 'E']).unwrap_or(before);
+    let is_alias = after.starts_with('_') && !after.trim_start_matches('_').starts_with(is_digit);
+    (is_alias && before.strip_suffix('.').unwrap_or(before).ends_with(is_digit)).then_some(before.len())
 }
 
 /// Removes the underscores between the digits of each number. This begins with the fourth revision, whose dialect leaves them in the token.

@@ -31,7 +31,7 @@ pub(crate) use long_texts::makes_long_texts;
 
 use crate::{
     Error, Result, additions,
-    corrections::{self, Rules, warnings},
+    corrections::{self, Rules, warnings, with_whole_microseconds},
     plan_checks::{check_constants, check_size},
     statement,
 };
@@ -109,7 +109,8 @@ fn compiled(text: &str, columns: &SchemaRef) -> Result<CompiledExpression> {
     let mut types = columns.fields().iter().filter_map(|field| lineate_type(field));
     let keeps_unsigned = types.any(|input| input.contains(&DataType::UInt64));
     check_constants(&simplified)?;
-    let computed = engine(rules).create_physical_expr(simplified, &schema)?;
+    let computed =
+        engine(rules).create_physical_expr(with_whole_microseconds(simplified, &schema), &schema)?;
     let found = computed.data_type(&columns)?;
     let data_type = match found {
         // A difference with a constant time or a date. A node that only knows the first revision could not compile it.
@@ -137,8 +138,9 @@ fn with_wide_rules(
     result: &DataType,
 ) -> Result<Arc<dyn PhysicalExpr>> {
     let rules = Rules { is_wide: true, ..Rules::of(revision) };
-    let expression = simplified(rules, text, columns)?.expression;
-    let computed = engine(rules).create_physical_expr(expression, &DFSchema::try_from(columns.clone())?)?;
+    let schema = DFSchema::try_from(columns.clone())?;
+    let expression = with_whole_microseconds(simplified(rules, text, columns)?.expression, &schema);
+    let computed = engine(rules).create_physical_expr(expression, &schema)?;
     Ok(cast(computed, columns, arrow_type(result))?)
 }
 

@@ -14,7 +14,7 @@ use datafusion::sql::{
     sqlparser::{
         ast,
         keywords::Keyword,
-        tokenizer::{Token, TokenWithSpan, Tokenizer},
+        tokenizer::{Token, TokenWithSpan},
     },
 };
 use dialect::SqlDialect;
@@ -27,7 +27,7 @@ use crate::{
     additions::syntax::mark_lambdas,
     corrections::{
         keep_digits,
-        syntax::{join_digits, refuse_samples},
+        syntax::{join_digits, refuse_samples, tokenize},
     },
     walk,
 };
@@ -162,9 +162,8 @@ fn parse_unchecked(sql: &str) -> Result<Parsed> {
 fn parse_within(sql: &str, terms: usize, revision: Revision) -> Result<Parsed> {
     within("bytes", sql.len(), limits::SQL_BYTES)?;
     let dialect = SqlDialect { steps: Cell::new(0), revision };
-    let mut tokens = Tokenizer::new(&dialect, sql)
-        .tokenize_with_location()
-        .map_err(|cause| Error::Invalid(format!("this is not SQL: {cause}")))?;
+    let mut tokens =
+        tokenize(&dialect, sql).map_err(|cause| Error::Invalid(format!("this is not SQL: {cause}")))?;
     if revision.keeps_digits() {
         join_digits(&mut tokens)?;
     }

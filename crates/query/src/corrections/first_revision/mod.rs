@@ -1,4 +1,4 @@
-//! How the SQL of definitions with [`lineate_types::Revision::FIRST`] is read. Stored training sets and live models depend on its values,
+//! How the SQL of definitions with [`Revision::FIRST`] is read. Stored training sets and live models depend on its values,
 //! also on the wrong ones, so nothing here may change them.
 
 mod durations;
@@ -10,13 +10,14 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType as ArrowType, Field, FieldRef, TimeUnit};
 use datafusion::{
     common::{
-        DFSchema,
+        DFSchema, ScalarValue,
         tree_node::{Transformed, TreeNode},
     },
     error::Result as EngineResult,
     execution::SessionStateBuilder,
     logical_expr::{
-        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, planner::TypePlanner, utils::merge_schema,
+        BinaryExpr, Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast, lit, planner::TypePlanner,
+        utils::merge_schema,
     },
     optimizer::{
         ApplyOrder, OptimizerConfig, OptimizerRule,
@@ -27,12 +28,12 @@ use datafusion::{
 };
 use durations::{DaysAsHours, days_as_hours, has_computed_interval};
 use lineate_segment::schema::lineate_type;
-use lineate_types::DataType;
+use lineate_types::{DataType, Revision};
 
 use super::{
     relational::{self, RENAME_COMPARED},
     released,
-    scalar::map_computed,
+    scalar::{contains, map_computed},
 };
 use crate::{Error, Result, corrections::Rules, type_limits::TypeLimits};
 
@@ -48,23 +49,24 @@ pub(super) fn for_statements(engine: SessionStateBuilder, rules: Rules) -> Sessi
         .with_aggregate_functions(relational::aggregate_functions(rules))
         .with_analyzer_rules(vec![
             Arc::new(released::RECURSIVE_TYPES),
+            Arc::new(released::HIDE_OFFSETS),
             Arc::new(released::MixedValues),
             Arc::new(ResolveGroupingFunction::new()),
             Arc::new(released::BEFORE_COERCION),
             Arc::new(TypeCoercion::new()),
-            Arc::new(released::RESTORE_VALUES),
+            Arc::new(released::RestoreValues(rules.revision)),
             Arc::new(operators::MISTAKES),
             Arc::new(RENAME_COMPARED),
         ])
-        .with_optimizer_rules([before, released::optimizer_rules(), vec![after]].concat())
+        .with_optimizer_rules([before, released::optimizer_rules(rules.revision), vec![after]].concat())
         .with_type_planner(Arc::new(StatementTypes))
 }
 
 /// Coerces and simplifies an expression, with the mistakes of this revision.
 pub(super) fn with_mistakes(engine: &ExprSimplifier, planned: Expr, schema: &DFSchema) -> Result<Expr> {
-    let typed = planned.transform_up(|part| released::coerce(part, schema))?.data;
-    check_seconds(&typed)?;
-    let mistaken = simplifier::simplify(released::restore_values(typed, schema)?, schema)?.data;
+    let typed = with_needed_seconds(planned.transform_up(|part| released::coerce(part, schema))?.data)?;
+    let mistaken =
+        simplifier::simplify(released::restore_values(typed, schema, Revision::FIRST)?, schema)?.data;
     Ok(simplifier::compare_bits(engine.simplify(mistaken)?, schema)?.data)
 }
 
@@ -90,18 +92,29 @@ pub(super) fn simplified(engine: &ExprSimplifier, planned: Expr, schema: &DFSche
     Ok(simplified)
 }
 
-/// Refuses a constant time without seconds, which only queries could have.
-fn check_seconds(expression: &Expr) -> Result<()> {
-    let lacks_seconds = |part: &Expr| {
-        matches!(part, Expr::Cast(cast) if matches!(cast.field.data_type(), ArrowType::Timestamp(..))
-            && cast.expr.as_literal().and_then(|time| time.try_as_str().flatten()).is_some_and(released::lacks_seconds))
+/// Refuses a constant time without seconds, which only queries could have. After `TRY_CAST`, it is null.
+fn with_needed_seconds(expression: Expr) -> Result<Expr> {
+    let lacks_seconds = |text: &Expr, to: &FieldRef| {
+        matches!(to.data_type(), ArrowType::Timestamp(..))
+            && text
+                .as_literal()
+                .and_then(|time| time.try_as_str().flatten())
+                .is_some_and(released::lacks_seconds)
     };
-    match expression.exists(|part| Ok(lacks_seconds(part)))? {
-        true => Err(Error::Invalid(
-            "a time needs its seconds in this revision, as in '2024-03-01 12:30:00'".into(),
-        )),
-        false => Ok(()),
+    if contains(
+        &expression,
+        |part| matches!(part, Expr::Cast(Cast { expr, field }) if lacks_seconds(expr, field)),
+    ) {
+        let why = "a time needs its seconds in this revision, as in '2024-03-01 12:30:00'";
+        return Err(Error::Invalid(why.into()));
     }
+    let tried = expression.transform_up(|part| match part {
+        Expr::TryCast(TryCast { expr, field }) if lacks_seconds(&expr, &field) => {
+            Ok(Transformed::yes(lit(ScalarValue::try_from(field.data_type())?)))
+        }
+        other => Ok(Transformed::no(other)),
+    });
+    Ok(tried?.data)
 }
 
 /// Refuses arithmetic on unsigned integers, in which a negative result would become a huge one.

@@ -1,6 +1,6 @@
 //! The mistakes of `DataFusion` 55 that only the queries of the first revision have.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray},
@@ -20,14 +20,16 @@ use datafusion::{
 };
 
 use crate::corrections::{
-    relational::{Rewrites, is_correlated, map_named, map_own_operators},
+    relational::{Rewrites, correlated_columns, is_correlated, map_named, map_own_operators},
     released::summaries::Summary,
     scalar::{contains, kernel::Kernel},
 };
 
 /// The last rule of the analyzer.
-pub(super) const MISTAKES: Rewrites =
-    Rewrites { name: "first_revision", rewrites: &[summarize_groups, widen_windows, join_subqueries] };
+pub(super) const MISTAKES: Rewrites = Rewrites {
+    name: "first_revision",
+    rewrites: &[summarize_groups, widen_windows, group_by_keys, join_subqueries],
+};
 
 /// The engine computed the right side of `AND` for all rows if the left side was true for more than one in so many.
 const FEW_ROWS: usize = 5;
@@ -65,6 +67,22 @@ fn widen_windows(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
     let rows =
         LogicalPlanBuilder::from(filter.input.clone()).filter(conjunction(own).unwrap_or(lit(true)))?;
     rows.window(window.window_expr.clone())?.filter(outer)?.build().map(Transformed::yes)
+}
+
+/// `ROLLUP`, `CUBE` and `GROUPING SETS` in a subquery had the keys of the outer row in each set. So a total of no rows had no row itself.
+fn group_by_keys(plan: LogicalPlan) -> Rewritten<LogicalPlan> {
+    let LogicalPlan::Aggregate(aggregate) = &plan else { return Ok(Transformed::no(plan)) };
+    let [sets @ Expr::GroupingSet(_)] = aggregate.group_expr.as_slice() else {
+        return Ok(Transformed::no(plan));
+    };
+    let mut keys = BTreeSet::from_iter(correlated_columns(&aggregate.input)?);
+    keys.retain(|key| aggregate.input.schema().has_column(key));
+    if keys.is_empty() {
+        return Ok(Transformed::no(plan));
+    }
+    let groups = [sets.clone()].into_iter().chain(keys.into_iter().map(Expr::Column)).collect();
+    let grouped = Aggregate::try_new(aggregate.input.clone(), groups, aggregate.aggr_expr.clone())?;
+    Ok(Transformed::yes(LogicalPlan::Aggregate(grouped)))
 }
 
 /// After `EXISTS`, `IN`, `ANY` and `ALL`, an aggregate of no rows had no row itself. Except after `IN`, `LIMIT` and `OFFSET` were ignored.

@@ -3,25 +3,26 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, AsArray},
+    array::{ArrayRef, AsArray, make_array},
     compute::cast,
-    datatypes::{DataType, Float64Type, Int64Type},
+    datatypes::{DataType, Float32Type, Float64Type, Int64Type},
 };
 use datafusion::{
     common::{
         DFSchema, ScalarValue,
+        float_semantics::has_float_leaf,
         tree_node::{Transformed, TreeNode},
     },
     error::Result as EngineResult,
     logical_expr::{
         BinaryExpr, Expr, ExprSchemable, Operator, binary_expr, lit,
-        utils::{conjunction, split_conjunction},
+        utils::{conjunction, split_binary, split_conjunction},
     },
 };
 
 use crate::corrections::{
     released::comparisons::{constant, constants, without_casts},
-    scalar::{kernel::Kernel, replace, varies},
+    scalar::{is_comparison, kernel::Kernel, replace, varies},
 };
 
 /// The engine compares a column with the items of a list one by one if it has at most so many.
@@ -89,8 +90,17 @@ fn of_operator(BinaryExpr { left, op, right }: &BinaryExpr, schema: &DFSchema) -
             if is_one && varies(left) && is_never_null(left) { zero() } else { None }
         }
         Operator::BitwiseXor if left == right && varies(left) => zero(),
+        Operator::BitwiseXor
+            if let Some(rest) = without_term(left, right).or_else(|| without_term(right, left)) =>
+        {
+            Some(rest)
+        }
         Operator::BitwiseAnd if is_complement() => zero(),
         Operator::BitwiseOr | Operator::BitwiseXor if is_complement() => minus_one(),
+        _ if is_comparison(*op) && has_nested_floats(left, schema) && SignedZeros::of(left).is_none() => {
+            let [left, right] = [left, right].map(|side| SignedZeros.call((**side).clone()));
+            Some(binary_expr(left, *op, right))
+        }
         Operator::Or => of_disjoint_lists(left, right),
         _ => None,
     }
@@ -114,6 +124,17 @@ fn of_disjoint_lists(left: &Expr, right: &Expr) -> Option<Expr> {
     conjunction(common.into_iter().cloned())
 }
 
+/// `a ^ b ^ a` was `b`, even if `a` is null. Returns `None` unless a chain of `^` has the term once.
+fn without_term(chain: &Expr, term: &Expr) -> Option<Expr> {
+    let (equal, rest): (Vec<_>, Vec<_>) =
+        split_binary(chain, Operator::BitwiseXor).into_iter().partition(|other| *other == term);
+    if equal.len() == 1 && varies(term) {
+        rest.into_iter().cloned().reduce(|one, other| one ^ other)
+    } else {
+        None
+    }
+}
+
 fn is_and_or(value: &Expr) -> bool {
     matches!(value, Expr::BinaryExpr(BinaryExpr { op: Operator::BitwiseAnd | Operator::BitwiseOr, .. }))
 }
@@ -134,6 +155,36 @@ fn negated(value: &Expr) -> Expr {
 
 fn matches_all(pattern: &Expr) -> bool {
     constant(pattern).is_some_and(|pattern| pattern.try_as_str().flatten() == Some(".*"))
+}
+
+fn has_nested_floats(value: &Expr, schema: &DFSchema) -> bool {
+    value.get_type(schema).is_ok_and(|found| found.is_nested() && has_float_leaf(&found))
+}
+
+/// Keeps -0.0 below 0.0 in lists, maps and structs that are compared. Each float with a minus moves one step down, so their order stays.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct SignedZeros;
+
+impl Kernel for SignedZeros {
+    const NAME: &'static str = "signed_zeros";
+
+    fn compute(&self, values: &ArrayRef) -> EngineResult<ArrayRef> {
+        if let Some(floats) = values.as_primitive_opt::<Float64Type>() {
+            let lower =
+                |value: f64| f64::from_bits(value.to_bits().saturating_add(value.is_sign_negative().into()));
+            return Ok(Arc::new(floats.unary::<_, Float64Type>(lower)));
+        }
+        if let Some(floats) = values.as_primitive_opt::<Float32Type>() {
+            let lower =
+                |value: f32| f32::from_bits(value.to_bits().saturating_add(value.is_sign_negative().into()));
+            return Ok(Arc::new(floats.unary::<_, Float32Type>(lower)));
+        }
+        let whole = values.to_data();
+        let parts =
+            whole.child_data().iter().map(|part| Ok(self.compute(&make_array(part.clone()))?.to_data()));
+        let parts = parts.collect::<EngineResult<Vec<_>>>()?;
+        Ok(make_array(whole.into_builder().child_data(parts).build()?))
+    }
 }
 
 /// The bits of a float.

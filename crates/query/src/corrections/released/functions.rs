@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use arrow::{
     array::{
-        Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, ListArray, UInt32Array,
+        Array, ArrayRef, AsArray, BooleanArray, Float64Array, Int32Array, Int64Array, ListArray, StringArray,
+        UInt32Array,
     },
     buffer::OffsetBuffer,
     compute::{DatePart, cast, date_part, kernels::cast_utils::IntervalUnit as Unit, nullif, take},
     datatypes::{DataType, Float64Type, Int32Type, Int64Type, TimeUnit},
 };
 use datafusion::{
-    common::{DFSchema, ScalarValue, utils::take_function_args},
+    common::{DFSchema, ScalarValue},
     error::Result as EngineResult,
     logical_expr::{Expr, ExprSchemable, lit},
 };
 
 use super::{casts, comparisons::constant};
-use crate::corrections::scalar::{kernel::Kernel, part_and_value, per_second, replace, varies};
+use crate::corrections::scalar::{kernel::Kernel, part_and_value, replace, varies};
 
 const SECOND_NS: i32 = 1_000_000_000;
 
@@ -28,8 +29,10 @@ enum Step {
     Epoch,
     /// In place of `date_part`: the seconds of a duration or an interval, in a unit of so many nanoseconds.
     Fraction { unit_ns: i32 },
-    /// Before `date_bin`: null for a time that nanoseconds do not reach, such as 9999-12-31.
-    WithinNanoseconds,
+    /// Before `date_part`: null for a time without a zone that is outside of the calendar. The engine finds its hour all the same.
+    WithinCalendar,
+    /// Before `regexp_like`, `regexp_match` and `regexp_replace`: fails for a row with empty flags, by making them invalid.
+    SomeFlags,
     /// Before `trunc`: 0.0 for -0.0.
     PositiveZero,
     /// After `map_extract`: `[NULL]` for a missing key and for a null map.
@@ -48,6 +51,12 @@ pub(super) fn restore(mut part: Expr, schema: &DFSchema) -> Expr {
                 Unit::Nanosecond => Step::Fraction { unit_ns: 1 },
                 _ => return part,
             },
+            (Ok(Unit::Hour | Unit::Minute | Unit::Second), Ok(DataType::Timestamp(own, None)))
+                if own != TimeUnit::Nanosecond =>
+            {
+                replace(value, |time| Step::WithinCalendar.call(time));
+                return part;
+            }
             _ => return part,
         };
         return step.call(std::mem::take(value));
@@ -71,8 +80,13 @@ pub(super) fn restore(mut part: Expr, schema: &DFSchema) -> Expr {
             casts::convert(value, &in_unit(TimeUnit::Second), false, schema);
         }
         ("to_date", [value]) => casts::convert(value, &DataType::Date32, false, schema),
-        ("date_bin", [_, time, ..]) if has_type(time, |found| matches!(found, DataType::Timestamp(..))) => {
-            replace(time, |time| Step::WithinNanoseconds.call(time));
+        (name @ ("regexp_like" | "regexp_match"), [_, _, flags])
+        | (name @ "regexp_replace", [_, _, _, flags])
+            if has_type(flags, DataType::is_string)
+                && constant(flags)
+                    .is_none_or(|flags| name != "regexp_like" && flags.try_as_str() == Some(Some(""))) =>
+        {
+            replace(flags, |flags| Step::SomeFlags.call(flags));
         }
         ("trunc", [number]) if has_type(number, DataType::is_floating) => {
             replace(number, |number| Step::PositiveZero.call(number));
@@ -101,25 +115,6 @@ fn as_in_list(list: &Expr, wanted: &Expr) -> Option<Expr> {
     Some(wanted.clone().in_list(items, false))
 }
 
-/// `cosine_distance` without its bounds, so a vector can be -2.2e-16 away from itself. `bounded` has the engine's values, for their nulls.
-pub(super) fn cosine_distances(vectors: &[ArrayRef], bounded: &ArrayRef) -> EngineResult<ArrayRef> {
-    let [first, second] = take_function_args("cosine_distance", vectors)?;
-    let doubles = DataType::new_list(DataType::Float64, true);
-    let (first, second) = (cast(first, &doubles)?, cast(second, &doubles)?);
-    let product = |a: &ArrayRef, b: &ArrayRef| {
-        let pairs =
-            a.as_primitive::<Float64Type>().values().iter().zip(b.as_primitive::<Float64Type>().values());
-        pairs.fold(0.0, |sum, (a, b)| sum + a * b)
-    };
-    let distance = |row| {
-        let (a, b) = (first.as_list::<i32>().value(row), second.as_list::<i32>().value(row));
-        let (of_a, of_b) = (product(&a, &a), product(&b, &b));
-        (of_a != 0.0 && of_b != 0.0).then(|| 1.0 - product(&a, &b) / (of_a.sqrt() * of_b.sqrt()))
-    };
-    let distances = (0..bounded.len()).map(|row| if bounded.is_valid(row) { distance(row) } else { None });
-    Ok(Arc::new(distances.collect::<Float64Array>()))
-}
-
 impl Kernel for Step {
     const NAME: &'static str = "as_released";
     const IS_UNNAMED: bool = true;
@@ -129,7 +124,7 @@ impl Kernel for Step {
             Self::Epoch => DataType::Float64,
             Self::Fraction { unit_ns: 1 } => DataType::Int64,
             Self::Fraction { .. } => DataType::Int32,
-            Self::WithinNanoseconds | Self::PositiveZero | Self::NullItem => argument.clone(),
+            Self::WithinCalendar | Self::SomeFlags | Self::PositiveZero | Self::NullItem => argument.clone(),
         }
     }
 
@@ -144,7 +139,15 @@ impl Kernel for Step {
             Self::Fraction { unit_ns } => Arc::new(of_seconds::<_, Int32Array>(values, |seconds, ns| {
                 seconds.wrapping_mul(SECOND_NS / unit_ns).wrapping_add(ns % SECOND_NS / unit_ns)
             })?),
-            Self::WithinNanoseconds => within_nanoseconds(values)?,
+            Self::WithinCalendar => within_calendar(values)?,
+            Self::SomeFlags => {
+                let texts = cast(values, &DataType::Utf8)?;
+                let flags = texts
+                    .as_string::<i32>()
+                    .iter()
+                    .map(|flags| if flags == Some("") { Some("?") } else { flags });
+                cast(&flags.collect::<StringArray>(), values.data_type())?
+            }
             Self::PositiveZero => {
                 let doubles = cast(values, &DataType::Float64)?;
                 let positive =
@@ -167,11 +170,10 @@ fn of_seconds<T, A: FromIterator<Option<T>>>(
     Ok(parts.map(|(seconds, ns)| Some(combine(seconds?, ns.unwrap_or(0)))).collect())
 }
 
-fn within_nanoseconds(times: &ArrayRef) -> EngineResult<ArrayRef> {
+fn within_calendar(times: &ArrayRef) -> EngineResult<ArrayRef> {
     let DataType::Timestamp(unit, _) = times.data_type() else { return Ok(times.clone()) };
-    let unit_ns = i64::from(SECOND_NS) / per_second(*unit);
     let counts = cast(times, &DataType::Int64)?;
-    let is_far = |count: i64| count.checked_mul(unit_ns).is_none();
+    let is_far = |count| !casts::has_date(count, *unit);
     Ok(nullif(times, &BooleanArray::from_unary(counts.as_primitive::<Int64Type>(), is_far))?)
 }
 

@@ -5,12 +5,20 @@
 //!
 //! [`super::first_revision`] has the mistakes that only the first revision shows, since the later ones correct them.
 
+mod bins;
 mod casts;
 pub(super) mod comparisons;
 mod functions;
+mod mistakes;
+mod quotients;
 mod signatures;
 mod statements;
+mod subqueries;
 pub(super) mod summaries;
+mod unreadable;
+mod vectors;
+
+use std::cell::Cell;
 
 use arrow::datatypes::DataType;
 use datafusion::{
@@ -26,16 +34,31 @@ use datafusion::{
     },
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
 };
+use lineate_types::Revision;
 
+pub(crate) use self::casts::{check_calendar, with_whole_microseconds};
 pub(super) use self::{
-    casts::lacks_seconds,
+    casts::divide,
+    mistakes::HIDE_OFFSETS,
     signatures::{ZonesAsCasts, with_released_types},
     statements::{MixedValues, RECURSIVE_TYPES, optimizer_rules, prepare},
+    unreadable::lacks_seconds,
 };
 use super::scalar::{UTC, is_utc, map_computed, replace};
 
 /// Applies [`restore_values`] to a plan. It must come after all rules that add casts.
-pub(super) const RESTORE_VALUES: EachPart = EachPart { name: "restore_values", rewrite: restore_part };
+#[derive(Debug)]
+pub(super) struct RestoreValues(pub(super) Revision);
+
+impl AnalyzerRule for RestoreValues {
+    fn name(&self) -> &str {
+        "restore_values"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        rewrite_parts(plan, restoration(self.0))
+    }
+}
 
 /// Stands in for [`coerce`] in plans that only the engine coerces. The types of columns are not final yet, so it leaves out the calls whose
 /// constants take their type from a column.
@@ -60,14 +83,18 @@ impl AnalyzerRule for EachPart {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|operator| {
-            let schema = merge_schema(&operator.inputs());
-            map_computed(operator, |expression| {
-                expression.transform_up(|part| Ok(Transformed::yes((self.rewrite)(part, &schema))))
-            })
-        });
-        Ok(rewritten?.data)
+        rewrite_parts(plan, self.rewrite)
     }
+}
+
+fn rewrite_parts(plan: LogicalPlan, rewrite: impl Fn(Expr, &DFSchema) -> Expr) -> EngineResult<LogicalPlan> {
+    let rewritten = plan.transform_up_with_subqueries(|operator| {
+        let schema = merge_schema(&operator.inputs());
+        map_computed(operator, |expression| {
+            expression.transform_up(|part| Ok(Transformed::yes(rewrite(part, &schema))))
+        })
+    });
+    Ok(rewritten?.data)
 }
 
 /// Coerces a part whose operands are coerced.
@@ -82,16 +109,25 @@ pub(super) fn coerce(part: Expr, schema: &DFSchema) -> EngineResult<Transformed<
 ///
 /// # Errors
 /// It cannot be visited.
-pub(super) fn restore_values(expression: Expr, schema: &DFSchema) -> EngineResult<Expr> {
-    Ok(expression.transform_up(|part| Ok(Transformed::yes(restore_part(part, schema))))?.data)
+pub(super) fn restore_values(expression: Expr, schema: &DFSchema, revision: Revision) -> EngineResult<Expr> {
+    let restore = restoration(revision);
+    Ok(expression.transform_up(|part| Ok(Transformed::yes(restore(part, schema))))?.data)
 }
 
-fn restore_part(mut part: Expr, schema: &DFSchema) -> Expr {
-    casts::restore(&mut part, schema);
-    summaries::restore_median(&mut part, schema);
-    let part = functions::restore(part, schema);
-    // The corrections have hidden the other casts that were dropped.
-    comparisons::without_casts(&part, schema, |from, to| from.is_integer() && to.is_integer()).unwrap_or(part)
+/// Returns the function that restores the parts of one expression or plan, from the leaves up.
+fn restoration(revision: Revision) -> impl Fn(Expr, &DFSchema) -> Expr {
+    let has_hidden_values = Cell::new(false);
+    move |mut part, schema| {
+        casts::restore(&mut part, schema);
+        summaries::restore_median(&mut part, schema);
+        if !revision.corrects_rare_forms() {
+            mistakes::keep(&mut part, schema, &has_hidden_values);
+        }
+        let part = functions::restore(part, schema);
+        // The corrections have hidden the other casts that were dropped.
+        comparisons::without_casts(&part, schema, |from, to| from.is_integer() && to.is_integer())
+            .unwrap_or(part)
+    }
 }
 
 /// Writes out the casts of the constants in a call. The engine would convert the constants at once. Then the corrections would not see that

@@ -20,8 +20,6 @@ use datafusion::{
     },
 };
 
-use super::functions::cosine_distances;
-
 /// Plans `t AT TIME ZONE 'Asia/Tokyo'` as a cast, whose result has that zone. The corrections of local times build on this form. The engine
 /// would return a time without a zone.
 #[derive(Debug)]
@@ -44,7 +42,7 @@ pub(in crate::corrections) fn with_released_types(stock: Arc<ScalarUDF>) -> Arc<
     let signature = match stock.name() {
         "nvl" => of_ifnull(),
         "log" => of_logarithm(),
-        "ceil" | "floor" | "nvl2" | "cosine_distance" => stock.signature().clone(),
+        "ceil" | "floor" | "nvl2" => stock.signature().clone(),
         _ => return stock,
     };
     Arc::new(Released { stock, signature }.into())
@@ -132,13 +130,6 @@ impl ScalarUDFImpl for Released {
     }
 
     fn invoke_with_args(&self, arguments: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
-        if self.name() == "cosine_distance" {
-            let vectors = arguments.args.iter().map(|vectors| vectors.to_array(arguments.number_rows));
-            let vectors = vectors.collect::<EngineResult<Vec<_>>>()?;
-            let rows = arguments.number_rows;
-            let bounded = self.stock.inner().invoke_with_args(arguments)?.into_array(rows)?;
-            return Ok(cosine_distances(&vectors, &bounded)?.into());
-        }
         let promised = arguments.return_field.data_type().clone();
         let strict = CastOptions { safe: false, ..CastOptions::default() };
         self.stock.inner().invoke_with_args(arguments)?.cast_to(&promised, Some(&strict))

@@ -2,34 +2,44 @@
 
 use std::{mem, ops::ControlFlow, sync::Arc};
 
-use arrow::{array::ArrayRef, datatypes::DataType};
+use arrow::datatypes::DataType;
 use datafusion::{
     common::{
-        DFSchema, internal_err, plan_err,
+        DFSchema, plan_err,
         tree_node::{Transformed, TreeNodeRecursion},
     },
     config::ConfigOptions,
     error::Result as EngineResult,
-    execution::{FunctionRegistry, SessionState},
-    logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, cast},
+    execution::SessionState,
+    logical_expr::{
+        Expr, ExprSchemable, LogicalPlan, Projection, cast,
+        planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
+    },
     optimizer::{
         AnalyzerRule, ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule,
         decorrelate_predicate_subquery::DecorrelatePredicateSubquery,
+        simplify_expressions::SimplifyExpressions,
     },
     sql::{
         parser::Statement,
-        sqlparser::ast::{
-            self, GroupByExpr, Ident, ObjectName, Query, SelectItem, SetExpr, Visitor, VisitorMut,
+        sqlparser::{
+            ast::{self, Ident, ObjectName, Query, SelectItem, SetExpr, TableFactor, Visitor, VisitorMut},
+            dialect::GenericDialect,
+            parser::Parser,
         },
     },
 };
+use lineate_types::Revision;
 
-use super::EachPart;
-use crate::{Error, Result, corrections::scalar::kernel::Kernel, walk};
+use super::subqueries::{ASSUME_ROWS, FORGET_ROWS};
+use crate::{Error, Result, corrections::relational::Rewrites, walk};
 
-/// Replaces each [`AnyType`] by its argument. It must be the first rule of the analyzer.
-pub(in crate::corrections) const RECURSIVE_TYPES: EachPart =
-    EachPart { name: "recursive_types", rewrite: without_any_type };
+/// The name of the table with the recursive part of a query, and the start of the names of its columns.
+const ROUND: &str = "#round";
+
+/// Undoes [`HideTypes`]. It must be the first rule of the analyzer.
+pub(in crate::corrections) const RECURSIVE_TYPES: Rewrites =
+    Rewrites { name: "recursive_types", rewrites: &[show_types] };
 
 /// Prepares a statement, and the copy of the state that plans it.
 ///
@@ -48,17 +58,25 @@ pub(in crate::corrections) fn prepare(state: &mut SessionState, statement: &mut 
         return Err(Error::Invalid(why.to_owned()));
     }
     if forms.has_recursion {
-        state.register_udf(Arc::new(AnyType.function()))?;
+        state.register_relation_planner(Arc::new(HideTypes))?;
     }
     Ok(())
 }
 
 /// The rules of the engine's optimizer.
-pub(in crate::corrections) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
-    let mut rules = Optimizer::new().rules;
-    for rule in &mut rules {
+pub(in crate::corrections) fn optimizer_rules(
+    revision: Revision,
+) -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
+    let mut rules: Vec<Arc<dyn OptimizerRule + Send + Sync>> = Vec::new();
+    for rule in Optimizer::new().rules {
         if rule.name() == DecorrelatePredicateSubquery::new().name() {
-            *rule = Arc::new(OnlyInFilters(rule.clone()));
+            rules.push(Arc::new(OnlyInFilters(rule)));
+        } else if rule.name() == SimplifyExpressions::new().name() && !revision.corrects_rare_forms() {
+            rules.push(Arc::new(ASSUME_ROWS));
+            rules.push(rule);
+            rules.push(Arc::new(FORGET_ROWS));
+        } else {
+            rules.push(rule);
         }
     }
     rules
@@ -96,7 +114,7 @@ impl VisitorMut for Forms {
                 && let SetExpr::SetOperation { right, .. } = table.query.body.as_mut()
                 && walk::visit(right.as_ref(), &mut FindTable(&table.alias.name)).is_break()
             {
-                hide_types(right);
+                select_from_round(right);
                 self.has_recursion = true;
             }
         }
@@ -117,75 +135,70 @@ impl Visitor for FindTable<'_> {
     }
 }
 
-/// Puts [`AnyType`] around each value that the recursive part of a query selects.
-fn hide_types(rows: &mut SetExpr) {
-    let select = match rows {
-        SetExpr::Query(query) if query.order_by.is_none() && query.limit_clause.is_none() => {
-            return hide_types(&mut query.body);
-        }
-        SetExpr::Select(select) => select,
-        _ => return,
-    };
-    // Groups would be formed by the hidden types.
-    let has_groups = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
-    if has_groups || select.distinct.is_some() {
-        return;
+/// Selects all columns of the recursive part of a query from a table that [`HideTypes`] plans.
+fn select_from_round(round: &mut SetExpr) {
+    let parser =
+        Parser::new(&GenericDialect).try_with_sql(&format!("SELECT * FROM (SELECT 1) AS \"{ROUND}\""));
+    let mut outer = parser.and_then(|mut parser| parser.parse_query()).expect("invariant: it is a query");
+    if let SetExpr::Select(select) = outer.body.as_mut()
+        && let TableFactor::Derived { subquery, .. } = &mut select.from[0].relation
+    {
+        mem::swap(subquery.body.as_mut(), round);
     }
-    for item in &mut select.projection {
-        if let SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. } = item {
-            let written = mem::replace(value, ast::Expr::value(ast::Value::Null));
-            *value = ast::Expr::Function(ast::Function {
-                name: ObjectName::from(vec![Ident::new(AnyType::NAME)]),
-                args: ast::FunctionArguments::List(ast::FunctionArgumentList {
-                    args: vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(written))],
-                    duplicate_treatment: None,
-                    clauses: Vec::new(),
-                }),
-                uses_odbc_syntax: false,
-                parameters: ast::FunctionArguments::None,
-                filter: None,
-                null_treatment: None,
-                over: None,
-                within_group: Vec::new(),
-            });
-        }
-    }
+    *round = *outer.body;
 }
 
-/// Has the type of `NULL` while a statement is planned, so that the engine casts it to any other.
+/// Gives each column of a [`ROUND`] the type of `NULL`, which the engine casts to any other.
 ///
 /// Later rounds of a recursive query are cast to the types of the first. The engine refuses such a cast if it could lose digits, as that of
 /// `total + price` always could.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct AnyType;
+#[derive(Debug)]
+struct HideTypes;
 
-impl Kernel for AnyType {
-    const NAME: &'static str = "#any_type";
-    const IS_UNNAMED: bool = true;
-
-    fn return_type(&self, _: &DataType) -> DataType {
-        DataType::Null
-    }
-
-    fn compute(&self, _: &ArrayRef) -> EngineResult<ArrayRef> {
-        internal_err!("the analyzer removes `{}`", Self::NAME)
+impl RelationPlanner for HideTypes {
+    fn plan_relation(
+        &self,
+        mut relation: TableFactor,
+        planner: &mut dyn RelationPlannerContext,
+    ) -> EngineResult<RelationPlanning> {
+        let is_round = match &mut relation {
+            TableFactor::Derived { alias, .. } => alias.take_if(|alias| alias.name.value == ROUND).is_some(),
+            _ => false,
+        };
+        if !is_round {
+            return Ok(RelationPlanning::Original(Box::new(relation)));
+        }
+        let (values, input) = match planner.plan(relation)? {
+            LogicalPlan::Projection(list) => (list.expr, list.input),
+            other => (other.schema().iter().map(Expr::from).collect(), Arc::new(other)),
+        };
+        let hidden = |(position, value): (usize, Expr)| {
+            cast(value.unalias(), DataType::Null).alias(format!("{ROUND}{position}"))
+        };
+        let list = Projection::try_new(values.into_iter().enumerate().map(hidden).collect(), input)?;
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(LogicalPlan::Projection(list), None))))
     }
 }
 
-fn without_any_type(part: Expr, schema: &DFSchema) -> Expr {
-    let is_hidden = AnyType::of(&part).is_some();
-    match part {
-        // The call is visited before the cast around it, so it first becomes a cast that keeps its type.
-        Expr::ScalarFunction(mut call) if is_hidden => cast(call.args.remove(0), DataType::Null),
-        Expr::Cast(Cast { expr, field }) => match *expr {
-            Expr::Cast(hidden) if hidden.field.data_type().is_null() => {
-                let has_type = hidden.expr.get_type(schema).is_ok_and(|found| found == *field.data_type());
-                if has_type { *hidden.expr } else { Expr::Cast(Cast { expr: hidden.expr, field }) }
-            }
-            other => Expr::Cast(Cast { expr: Box::new(other), field }),
-        },
-        other => other,
+/// Merges the list of [`HideTypes`] with the one above it, whose columns have the types of the first round.
+fn show_types(plan: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    let LogicalPlan::Projection(typed) = &plan else { return Ok(Transformed::no(plan)) };
+    let LogicalPlan::Projection(list) = typed.input.as_ref() else { return Ok(Transformed::no(plan)) };
+    let mut values = Vec::new();
+    for (value, column) in list.expr.iter().zip(typed.schema.fields()) {
+        if let Expr::Alias(alias) = value
+            && alias.name.starts_with(ROUND)
+            && let Expr::Cast(hidden) = alias.expr.as_ref()
+        {
+            let value =
+                hidden.expr.as_ref().clone().cast_to(column.data_type(), list.input.schema().as_ref())?;
+            values.push(value.alias(&alias.name));
+        }
     }
+    if values.is_empty() {
+        return Ok(Transformed::no(plan));
+    }
+    Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(values, list.input.clone())?)))
 }
 
 /// Refuses a column of `VALUES` whose type was that of the first branch of a `CASE`, and too narrow for another branch.

@@ -20,7 +20,8 @@ use datafusion::{
 };
 
 /// The signature of a function whose arguments already have the right types.
-pub(super) static ANY: LazyLock<Signature> = LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
+pub(in crate::corrections) static ANY: LazyLock<Signature> =
+    LazyLock::new(|| Signature::variadic_any(Volatility::Immutable));
 
 /// A function of one value that keeps nulls.
 pub(in crate::corrections) trait Kernel:
@@ -30,6 +31,8 @@ pub(in crate::corrections) trait Kernel:
     const NAME: &'static str;
     /// Whether names of columns leave it out, like a cast. That is needed if it is added before columns get their names.
     const IS_UNNAMED: bool = false;
+    /// Whether the optimizer is told that it has no nulls, even if its argument has.
+    const IS_NEVER_NULL: bool = false;
 
     fn compute(&self, values: &ArrayRef) -> EngineResult<ArrayRef>;
 
@@ -81,7 +84,11 @@ impl<K: Kernel> ScalarUDFImpl for Function<K> {
 
     fn return_field_from_args(&self, arguments: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
         let [argument] = take_function_args(K::NAME, arguments.arg_fields)?;
-        let field = Field::new(K::NAME, self.0.return_type(argument.data_type()), argument.is_nullable());
+        let field = Field::new(
+            K::NAME,
+            self.0.return_type(argument.data_type()),
+            argument.is_nullable() && !K::IS_NEVER_NULL,
+        );
         Ok(Arc::new(field.with_metadata(argument.metadata().clone())))
     }
 

@@ -12,8 +12,9 @@ use datafusion::{
 use super::{arithmetic, decimals, kernel::Kernel, long_numbers::LongNumber};
 
 /// The functions of corrections, and what stands between their arguments in a message. The name of a chain does not show its operators.
-const ADDED_CALLS: [(&str, &str); 16] = [
+const ADDED_CALLS: [(&str, &str); 17] = [
     ("rounded_quotient", " /"),
+    ("released_quotient", " /"),
     ("rounded_product", " *"),
     ("checked_arithmetic", " …"),
     ("as_released", ","),

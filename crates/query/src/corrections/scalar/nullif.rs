@@ -1,7 +1,5 @@
 //! `nullif` of a decimal and a float. They are compared as floats, like with `=`, but the result keeps all digits of the decimal.
 
-use std::sync::Arc;
-
 use arrow::{
     array::{AsArray, BooleanArray},
     compute::{cast, nullif},
@@ -17,6 +15,7 @@ use super::{
     decimals::{COMPARED_SCALE, scale_of},
     kernel::ANY,
 };
+use crate::corrections::released::divide;
 
 /// Takes the decimal and the float.
 pub(super) fn of_decimal(arguments: Vec<Expr>) -> Expr {
@@ -45,7 +44,7 @@ impl ScalarUDFImpl for NullIfFloat {
         let [decimals, floats] = take_function_args(self.name(), arguments.args)?;
         let (decimals, floats) = (decimals.into_array(rows)?, floats.into_array(rows)?);
         let is_long = scale_of(decimals.data_type()) >= COMPARED_SCALE;
-        let digits = if is_long { cast(&decimals, &DataType::Utf8)? } else { Arc::clone(&decimals) };
+        let digits = if is_long { cast(&decimals, &DataType::Utf8)? } else { divide(&decimals)? };
         let rounded = cast(&cast(&digits, floats.data_type())?, &DataType::Float64)?;
         let floats = cast(&floats, &DataType::Float64)?;
         let pairs = rounded.as_primitive::<Float64Type>().iter().zip(floats.as_primitive::<Float64Type>());
