@@ -1,5 +1,5 @@
 # The first node of a cluster of three: `lineate serve --config node-1.yaml`. The others differ in `node` and in the addresses that they
-# listen on. When all of them run, `lineate cluster found` makes them a cluster. See docs/cluster.md.
+# listen on. When all of them run, `lineate cluster found` makes them a cluster. See docs/operate/cluster.md.
 
 data_dir: /var/lib/lineate
 listen: 127.0.0.1:7411        # for clients

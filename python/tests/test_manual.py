@@ -14,7 +14,7 @@ import yaml
 from jsonschema import Draft7Validator
 from program import ROOT, binary
 
-LONG_PAGES = {"cluster", "erasing", "integrate-tools"}
+LONG_PAGES = {"erasing", "integrate-tools", "operate-cluster"}
 # `test_recipes` runs that page.
 PAGES = [page for page in manual.pages() if manual.name(page) != "recipes"]
 # These folders describe the product, and have no steps that a reader follows.
