@@ -1,4 +1,4 @@
-# The values of the Helm chart, which docs/kubernetes.md explains. NAME is the name of the release.
+# The values of the Helm chart, which docs/operate/kubernetes.md explains. NAME is the name of the release.
 
 nodes: 3                    # all of them vote, so use 3 or 5
 

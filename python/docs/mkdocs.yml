@@ -36,7 +36,7 @@ nav:
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, integrate/tools.md]
-  - Operate: [configuration.md, access.md, sharing.md, operate/sign-in.md, operate/cluster.md, kubernetes.md, object-stores.md, operate/backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
+  - Operate: [configuration.md, access.md, sharing.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, object-stores.md, operate/backup.md, upgrading.md, runbook.md, old-stores.md, performance.md]
   - Reference:
       - reference/commands.md
       - reference/definitions.md
@@ -80,7 +80,6 @@ nav:
       - Operations:
           - reference/server.md
           - reference/access.md
-          - reference/kubernetes.md
           - reference/object-stores.md
           - reference/platforms.md
           - reference/revisions.md

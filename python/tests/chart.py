@@ -10,7 +10,7 @@ from program import ROOT
 CHART = ROOT / "cluster"
 HEADER = """\
 # Three nodes without Helm, backups or monitoring. Needs Kubernetes 1.31 or later.
-# docs/kubernetes.md says how to make the image and the certificates. Name your image in both places, and then:
+# docs/operate/kubernetes.md says how to make the image and the certificates. Name your image in both places, and then:
 #
 #   kubectl delete job --selector app.kubernetes.io/name=lineate-join      # of an earlier time, as a Job cannot change
 #   kubectl apply --filename kubernetes.yaml

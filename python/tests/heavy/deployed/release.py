@@ -1,4 +1,4 @@
-"""The release `lineate`, handled with the commands of docs/kubernetes.md."""
+"""The release `lineate`, handled with the commands of docs/operate/kubernetes.md."""
 
 import json
 import os
