@@ -21,7 +21,7 @@ bounds:
   drain_timeout: 20s          # how long requests in flight may take during shutdown
 
 # signing: {keys: [/etc/lineate/signing.pem]}       # signs checkpoints of the ledger; see docs/audit/evidence.md
-# objects: {url: "s3://bucket/lineate", after: 30d, cache_bytes: 1GiB}   # where old files go; see docs/object-stores.md
+# objects: {url: "s3://bucket/lineate", after: 30d, cache_bytes: 1GiB}   # where old files go; see docs/operate/server.md#move-old-files
 # connections: [{name: lake, projects: [shop], url: "s3://company/features"}]   # what views may read; see docs/sources.md
 
 telemetry:

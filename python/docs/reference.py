@@ -206,7 +206,7 @@ def limits() -> Iterator[str]:
     yield (
         "These limits are built in. Reaching one is an error that names it, unless its row says otherwise. "
         "Those that you can change are [settings](settings.md). "
-        "Some sizes are smaller on a server with [little memory](server.md#memory)."
+        "Some sizes are smaller on a server with [little memory](../operate/server.md#give-it-memory)."
     )
     found = documented((ROOT / "crates/types/src/limits.rs").read_text(), r"pub const (\w+): \S+ =\s+([^;]+);")
     internal = INTERNAL_LIMITS.split()
@@ -221,7 +221,7 @@ def pages(program: str) -> dict[Path, str]:
         "[Types and conversions](../types.md) says how to write types, names and durations."
     )
     settings = (
-        "Every key of the file for `lineate serve --config`. [Run a server](../configuration.md) has an example, and "
+        "Every key of the file for `lineate serve --config`. [Run a server](../operate/server.md) has an example, and "
         "[`lineate serve`](commands.md#lineate-serve) lists the matching options and environment variables."
     )
     parts = {

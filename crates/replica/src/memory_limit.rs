@@ -1,4 +1,4 @@
-//! The memory that this process may use, and the sizes that follow from it (`docs/reference/server.md#memory`).
+//! The memory that this process may use, and the sizes that follow from it (`docs/operate/server.md#give-it-memory`).
 //!
 //! The nodes of a cluster can have different limits, so neither the state machine nor a result may depend on these sizes.
 

@@ -155,7 +155,7 @@ const READY: Expected = Expected { state: "ready", writes: true };
 const READ_ONLY: Expected = Expected { state: "read_only", writes: false };
 
 /// Checks the health that a server reports, through each interface, against what is promised in
-/// docs/reference/server.md: both probes answer 200 with the same document, since reads go on.
+/// docs/operate/server.md: both probes answer 200 with the same document, since reads go on.
 async fn expect_health(server: &Server, client: &Client, expected: Expected) -> Result<()> {
     let health = ask("the health", client.health()).await?;
     let told = (health.state.as_str(), health.reads, health.writes, health.reasons.is_empty());
