@@ -1,4 +1,4 @@
-//! Authentication: the password of a client is its token (`docs/access.md`). User names are ignored.
+//! Authentication: the password of a client is its token (`docs/operate/access.md`). User names are ignored.
 
 use lineate_service::Login;
 use lineate_types::{ErrorKind, HasKind};

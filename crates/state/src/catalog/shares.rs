@@ -1,4 +1,4 @@
-//! Features that the services of another project may select (`docs/sharing.md`).
+//! Features that the services of another project may select (`docs/operate/access.md#share-features-with-another-project`).
 //!
 //! Only changes of access make shares. They are in the catalog so that every plan sees the shares of its catalog version.
 //! Invariant: what a consumer is told does not depend on the views and features that are not shared with it.
