@@ -12,7 +12,7 @@
 #
 # If one Prometheus scrapes several clusters, their targets must differ in the label `cluster` or `namespace`.
 #
-# docs/runbook.md has a section for each alert. The limits suit most stores; those about views and values depend on your data.
+# docs/operate/runbook.md has a section for each alert. The limits suit most stores; those about views and values depend on your data.
 groups:
   - name: lineate-cluster
     rules:
@@ -25,28 +25,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node leads, so nothing is written, and only lookups that may be old are answered
-          runbook_url: docs/runbook.md#lineatestopped
+          runbook_url: docs/operate/runbook.md#lineatestopped
       - alert: LineateNodeDown
         expr: up{job="lineate"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook_url: docs/runbook.md#lineatenodedown
+          runbook_url: docs/operate/runbook.md#lineatenodedown
       - alert: LineateNodeCutOff
         expr: lineate_follower_reached == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The leader does not hear node {{ $labels.node }}"
-          runbook_url: docs/runbook.md#lineatenodecutoff
+          runbook_url: docs/operate/runbook.md#lineatenodecutoff
       - alert: LineateNodeBehind
         expr: lineate_replication_lag_seconds > 30
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Node {{ $labels.node }} is {{ $value | humanizeDuration }} behind the leader"
-          runbook_url: docs/runbook.md#lineatenodebehind
+          runbook_url: docs/operate/runbook.md#lineatenodebehind
       - alert: LineateNodeSlow
         # From there on it answers no requests itself.
         expr: lineate_unapplied_entries > 16384
@@ -54,26 +54,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has not applied {{ $value }} committed changes"
-          runbook_url: docs/runbook.md#lineatenodeslow
+          runbook_url: docs/operate/runbook.md#lineatenodeslow
       - alert: LineateFilesMissing
         expr: lineate_missing_files > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} still lacks {{ $value }} files"
-          runbook_url: docs/runbook.md#lineatefilesmissing
+          runbook_url: docs/operate/runbook.md#lineatefilesmissing
       - alert: LineateManyElections
         expr: sum by (job, cluster, namespace) (increase(lineate_elections_won_total[1h])) > 5
         labels: {severity: warning}
         annotations:
           summary: "Another node became the leader {{ $value | humanize }} times in an hour"
-          runbook_url: docs/runbook.md#lineatemanyelections
+          runbook_url: docs/operate/runbook.md#lineatemanyelections
       - alert: LineateStatesDiffer
         expr: lineate_differing_nodes > 0
         labels: {severity: critical}
         annotations:
           summary: The nodes have different data
-          runbook_url: docs/runbook.md#lineatestatesdiffer
+          runbook_url: docs/operate/runbook.md#lineatestatesdiffer
       - alert: LineateBackupOld
         # For hourly backups. The time is 0 before the first one, and a node that was away has an earlier time than the others.
         expr: time() - max by (job, cluster, namespace) (lineate_last_backup_timestamp_seconds) > 2 * 3600
@@ -81,7 +81,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: There is no complete backup of the last three hours
-          runbook_url: docs/runbook.md#lineatebackupold
+          runbook_url: docs/operate/runbook.md#lineatebackupold
 
   - name: lineate-node
     rules:
@@ -90,26 +90,26 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged files"
-          runbook_url: docs/runbook.md#lineatefilesdamaged
+          runbook_url: docs/operate/runbook.md#lineatefilesdamaged
       - alert: LineateObjectStoreFault
         expr: lineate_object_store_fault > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the object store"
-          runbook_url: docs/runbook.md#lineateobjectstorefault
+          runbook_url: docs/operate/runbook.md#lineateobjectstorefault
       - alert: LineateDiskFailing
         expr: increase(lineate_repaired_files_total[7d]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} replaced {{ $value | humanize }} damaged files within a week"
-          runbook_url: docs/runbook.md#lineatediskfailing
+          runbook_url: docs/operate/runbook.md#lineatediskfailing
       - alert: LineateClockFault
         expr: lineate_clock_fault == 1
         labels: {severity: critical}
         annotations:
           summary: "The system clock of {{ $labels.instance }} cannot be trusted"
-          runbook_url: docs/runbook.md#lineateclockfault
+          runbook_url: docs/operate/runbook.md#lineateclockfault
       - alert: LineateDiskLow
         # Writes are refused below 64 MiB.
         expr: lineate_disk_available_bytes < 5 * 1024 ^ 3
@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk left"
-          runbook_url: docs/runbook.md#lineatedisklow
+          runbook_url: docs/operate/runbook.md#lineatedisklow
       - alert: LineateCertificateExpires
         # Lower the limit for certificates that are valid for less than three months.
         expr: lineate_certificate_expiry_seconds < 21 * 24 * 3600
@@ -125,14 +125,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.of }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook_url: docs/runbook.md#lineatecertificateexpires
+          runbook_url: docs/operate/runbook.md#lineatecertificateexpires
       - alert: LineateRequestsFail
         expr: sum by (job, cluster, namespace, instance) (rate(lineate_requests_total{code=~"Internal|DataLoss|Unknown|500"}[5m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} fails requests that it should answer"
-          runbook_url: docs/runbook.md#lineaterequestsfail
+          runbook_url: docs/operate/runbook.md#lineaterequestsfail
       - alert: LineateLookupsSlow
         # The slowest protocol counts, so that a busy and fast one cannot hide it.
         expr: >-
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One lookup in a hundred takes more than {{ $value | humanizeDuration }}"
-          runbook_url: docs/runbook.md#lineatelookupsslow
+          runbook_url: docs/operate/runbook.md#lineatelookupsslow
 
   - name: lineate-data
     rules:
@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "View {{ $labels.view }} has got no rows for {{ $value | humanizeDuration }}"
-          runbook_url: docs/runbook.md#lineateviewstale
+          runbook_url: docs/operate/runbook.md#lineateviewstale
       - alert: LineateSourceLags
         # The lag of files and tables rises to their `every`, or twice that. Change the limit if that is an hour or more.
         expr: max by (job, cluster, namespace, project, view) (lineate_source_lag_seconds) > 2 * 3600
@@ -162,21 +162,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The source of {{ $labels.project }}/{{ $labels.view }} is {{ $value | humanizeDuration }} behind"
-          runbook_url: docs/runbook.md#lineatesourcelags
+          runbook_url: docs/operate/runbook.md#lineatesourcelags
       - alert: LineateErasureOverdue
         expr: max by (job, cluster, namespace) (lineate_erasures_overdue) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} requests to erase rows have missed their deadlines"
-          runbook_url: docs/runbook.md#lineateerasureoverdue
+          runbook_url: docs/operate/runbook.md#lineateerasureoverdue
       - alert: LineateChecksFailing
         expr: max by (job, cluster, namespace) (lineate_checks_failing) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} checks fail or are unknown"
-          runbook_url: docs/runbook.md#lineatechecksfailing
+          runbook_url: docs/operate/runbook.md#lineatechecksfailing
       - alert: LineateValuesExpired
         expr: >-
           sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total{status="expired"}[15m]))
@@ -185,7 +185,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the values of {{ $labels.service }} are expired"
-          runbook_url: docs/runbook.md#lineatevaluesexpired
+          runbook_url: docs/operate/runbook.md#lineatevaluesexpired
       - alert: LineateValuesMissing
         expr: >-
           sum by (job, cluster, namespace, project, service) (rate(lineate_values_looked_up_total{status=~"null|absent"}[15m]))
@@ -194,4 +194,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the values of {{ $labels.service }} are null or absent"
-          runbook_url: docs/runbook.md#lineatevaluesmissing
+          runbook_url: docs/operate/runbook.md#lineatevaluesmissing

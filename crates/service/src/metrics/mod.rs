@@ -305,13 +305,13 @@ mod tests {
 
     #[test]
     fn every_alert_has_a_section_in_the_runbook() {
-        let (alerts, runbook) = (read("cluster/alerts.yaml"), read("docs/runbook.md"));
+        let (alerts, runbook) = (read("cluster/alerts.yaml"), read("docs/operate/runbook.md"));
         let alerts: Vec<&str> =
             alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
         assert!(alerts.len() > 10, "{alerts:?}");
         for alert in alerts {
             assert!(runbook.contains(&format!("\n## {alert}\n")), "{alert}");
-            let link = format!("docs/runbook.md#{}\n", alert.to_lowercase());
+            let link = format!("docs/operate/runbook.md#{}\n", alert.to_lowercase());
             assert!(read("cluster/alerts.yaml").contains(&link), "{alert} has no link to its section");
         }
     }
