@@ -36,7 +36,7 @@ nav:
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, json-api.md, resp.md, delta.md, integrate/tools.md]
-  - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, old-stores.md, performance.md]
+  - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, operate/sizing.md]
   - Reference:
       - reference/commands.md
       - reference/definitions.md

@@ -17,7 +17,7 @@ $ cargo run --release -p lineate-bench -- report --only w1    # one workload
 ```
 
 This writes the page from the last [result](results) of each workload; do not edit it. The [conditions](#conditions) name the machine
-and the peers. [Performance](../docs/performance.md) explains the figures, and the
+and the peers. [Sizing](../docs/operate/sizing.md) says what follows from the figures, and the
 [method](../docs/design/benchmarks.md) describes the data.
 
 - A figure is the median of the runs that its section names, with the least and the greatest in parentheses. A ratio is the
