@@ -32,10 +32,10 @@ nav:
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, python-features.md, preview.md, recipes.md, related-tables.md, events.md]
   - Change and remove data: [backfill.md, undo.md, removing-data.md]
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
-  - Train and serve: [targets.md, leaks.md, spark.md, other-languages.md]
+  - Train and serve: [targets.md, leaks.md, spark.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
-  - Integrate: [sql.md, json-api.md, resp.md, delta.md, integrate/tools.md]
+  - Integrate: [sql.md, integrate/protocols.md, delta.md, integrate/tools.md]
   - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, operate/sizing.md]
   - Reference:
       - reference/commands.md

@@ -14,7 +14,7 @@ import manual
 import pytest
 from program import ROOT, Server, copied, environment, serving
 
-PAGE = (ROOT / "docs/other-languages.md").read_text()
+PAGE = (ROOT / "docs/integrate/protocols.md").read_text()
 SOURCES = {"Go": "main.go", "Java": "src/main/java/Predict.java", "TypeScript": "predict.ts"}
 GENERATED = shutil.ignore_patterns("lineatepb", "target", "build", "lineate.d.ts", "node_modules")
 BUILD_DEADLINE_S = 900
@@ -23,7 +23,7 @@ LOGGED = [(7, 50.0, 0.1), (8, 0.0, 0.9), (99, None, 0.5)]
 
 
 def section(language: str) -> str:
-    return PAGE.split(f"\n## {language}\n")[1].split("\n## ")[0]
+    return PAGE.split(f"\n### {language}\n")[1].split("\n##")[0]
 
 
 @dataclass
@@ -73,7 +73,9 @@ def follow(trained, tmp_path):
         shutil.copytree(ROOT / "proto", tmp_path / "proto")
         copied(trained, tmp_path / "store")
         example = Example(directory, stack.enter_context(serving(tmp_path)), environment(**variables))
-        steps = manual.steps(section(language))
+        # The page marks these commands as not run, because they need the directory of the example.
+        (block,) = re.findall(r"```console\n(.*?)```", section(language), re.S)
+        steps = manual.commands(block, 0)
         for step in steps:
             printed = example.output(step.text)
             assert manual.agrees(step.shown, printed), f"{step.text}{printed}"

@@ -1,4 +1,4 @@
-//! The JSON API (`docs/json-api.md`).
+//! The JSON API (`docs/integrate/protocols.md`).
 //!
 //! Lookups, predictions, pushes and queries have routes of their own, because their messages carry Arrow. For every other method without a stream, the
 //! server translates JSON to protobuf and back ([`Method`]). Every error is an `ErrorDetail`.

@@ -1,4 +1,4 @@
-//! Lookups in the protocol of Redis, RESP (`docs/resp.md`), on a port of their own.
+//! Lookups in the protocol of Redis, RESP (`docs/integrate/protocols.md#redis-clients`), on a port of their own.
 //!
 //! - `connection` reads input and sends answers, `parser` splits input into commands, `session` answers them;
 //! - `question` is what a lookup wants besides its key, `keys` reads the key, `value` and `reply` write the answer;
