@@ -1,4 +1,4 @@
-//! What the plug-ins and the converter keep of a Feast repository in tags (`docs/reference/integrations.md#feasts-remote-clients`).
+//! What the plug-ins and the converter keep of a Feast repository in tags (`docs/start/feast.md#use-feasts-remote-clients`).
 
 use std::collections::BTreeMap;
 
