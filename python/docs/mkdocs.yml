@@ -32,7 +32,7 @@ nav:
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, python-features.md, preview.md, recipes.md, related-tables.md, events.md]
   - Change and remove data: [backfill.md, undo.md, removing-data.md]
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
-  - Train and serve: [targets.md, leaks.md, spark.md]
+  - Train and serve: [targets.md, leaks.md, models/spark.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, integrate/protocols.md, delta.md, integrate/tools.md]
@@ -74,7 +74,6 @@ nav:
           - reference/erasure.md
       - Integrations:
           - reference/sql.md
-          - reference/spark.md
           - reference/delta.md
       - Operations:
           - reference/platforms.md

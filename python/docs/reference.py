@@ -165,7 +165,7 @@ def python() -> Iterator[str]:
         yield prose(item.__doc__)
         if inspect.isclass(item):
             yield from members(name, item)
-    yield from ("## lineate.spark", prose(lineate.spark.__doc__), "[Spark](../spark.md) shows how to use it.")
+    yield from ("## lineate.spark", prose(lineate.spark.__doc__), "[Spark](../models/spark.md) shows how to use it.")
     for name in lineate.spark.__all__:
         item = getattr(lineate.spark, name)
         yield from (f"### lineate.spark.{name}", signature(f"lineate.spark.{name}", item), prose(item.__doc__))

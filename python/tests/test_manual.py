@@ -17,6 +17,8 @@ from program import ROOT, binary
 LONG_PAGES = {"erasing", "integrate-tools", "operate-cluster"}
 # `test_recipes` runs that page.
 PAGES = [page for page in manual.pages() if manual.name(page) != "recipes"]
+# Its examples need Spark, so `heavy/spark_jobs.py` runs them.
+SPARK_PAGE = manual.DOCS / "models/spark.md"
 # These folders describe the product, and have no steps that a reader follows.
 FOLDERS_WITHOUT_STEPS = {"design", "formats", "reference"}
 
@@ -55,7 +57,7 @@ def test_every_page_that_is_marked_as_tested_is_run():
 def test_a_guide_in_a_folder_cannot_lose_its_mark():
     guides = [page for page in manual.DOCS.glob("*/**/*.md") if FOLDERS_WITHOUT_STEPS.isdisjoint(page.parts[-2:])]
     unmarked = [page for page in guides if manual.steps(page.read_text()) and page not in manual.pages()]
-    assert unmarked == [], "put <!-- tested --> below the title, or <!-- not run --> before each example"
+    assert unmarked == [SPARK_PAGE], "put <!-- tested --> below the title, or <!-- not run --> before each example"
 
 
 def test_a_page_continues_after_one_in_another_folder(reader, tmp_path):

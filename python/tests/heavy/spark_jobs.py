@@ -625,7 +625,7 @@ def test_the_page_about_spark_prints_what_it_shows(tmp_path):
     reader = manual.Reader(tmp_path)
     reader.follow(ROOT / "docs/training-sets.md")
     with manual.Terminal(tmp_path / "training-sets", reader.programs) as terminal:
-        for step in manual.steps((ROOT / "docs/spark.md").read_text()):
+        for step in manual.steps((ROOT / "docs/models/spark.md").read_text()):
             printed = terminal.run(step)
             assert step.shown is None or manual.agrees(step.shown, printed), printed
 
