@@ -34,7 +34,7 @@ nav:
   - Sources: [sources.md, kafka.md, changes.md, postgresql.md, warehouses.md, delta-sources.md, mirrors.md, replay.md]
   - Train and serve: [targets.md, leaks.md, models/spark.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
-  - Audit: [audit/lineage.md, explain.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
+  - Audit: [audit/lineage.md, audit/predictions.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, integrate/protocols.md, delta.md, integrate/tools.md]
   - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, operate/sizing.md]
   - Reference:
@@ -70,7 +70,6 @@ nav:
           - reference/rules.md
           - reference/console.md
       - Audits:
-          - reference/explain.md
           - reference/erasure.md
       - Integrations:
           - reference/sql.md

@@ -1,4 +1,4 @@
-"""Which writes a prediction depends on, by experiment and by the rule of `docs/reference/explain.md`.
+"""Which writes a prediction depends on, by experiment and by the rule of `docs/audit/predictions.md`.
 
 A write is given by its commit time.
 """

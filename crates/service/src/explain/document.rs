@@ -1,4 +1,4 @@
-//! An explanation, and its JSON (`docs/reference/explain.md`).
+//! An explanation, and its JSON (`docs/audit/predictions.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
