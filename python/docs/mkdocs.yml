@@ -35,7 +35,7 @@ nav:
   - Train and serve: [targets.md, leaks.md, models/spark.md]
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, audit/predictions.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
-  - Integrate: [sql.md, integrate/protocols.md, delta.md, integrate/tools.md]
+  - Integrate: [sql.md, integrate/protocols.md, integrate/exports.md, integrate/tools.md]
   - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, operate/sizing.md]
   - Reference:
       - reference/commands.md
@@ -73,7 +73,6 @@ nav:
           - reference/erasure.md
       - Integrations:
           - reference/sql.md
-          - reference/delta.md
       - Operations:
           - reference/platforms.md
           - reference/revisions.md

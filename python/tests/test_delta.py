@@ -188,7 +188,8 @@ def test_duckdb_makes_the_same_training_set(kind: str, request: pytest.FixtureRe
     if not DUCKDB.exists():
         pytest.skip("skip[no-duckdb-delta]: `cargo xtask python` did not make this environment")
     store: Lineate = request.getfixturevalue(kind)
-    statements, in_place = re.findall(r"```sql\n(.*?)```", (ROOT / "docs/reference/delta.md").read_text(), re.DOTALL)
+    page = (ROOT / "docs/integrate/exports.md").read_text()
+    statements, in_place = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
     if kind == "linked":
         statements = in_place + statements.split("\n", 1)[1]
     script = """

@@ -631,7 +631,7 @@ def test_the_page_about_spark_prints_what_it_shows(tmp_path):
 
 
 def test_the_command_of_the_manual_reads_delta_tables(tmp_path):
-    page = (ROOT / "docs/delta.md").read_text()
+    page = (ROOT / "docs/integrate/exports.md").read_text()
     (script,) = re.findall(r'```python title="weather.py"\n(.*?)```', page, re.S)
     (block,) = re.findall(r"```console\n(\$ spark-submit .*?)```", page, re.S)
     (step,) = manual.commands(block, 0)

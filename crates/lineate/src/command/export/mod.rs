@@ -35,7 +35,7 @@ The file has every row of the view that is not withdrawn, including corrected an
 the created time if the view has one, the features, `__deleted` and `__commit_time`. `lineate ingest` can read it.
 
 A Delta table has the column `__ordinal`, too, so that Spark, DuckDB, Polars and others can compute the same training sets from it \
-(docs/delta.md). Run the command again to bring it up to date. Rows that were removed from the store are removed from it, too.
+(docs/integrate/exports.md). Run the command again to bring it up to date. Rows that were removed from the store are removed from it, too.
 
 With --in-place, the table consists of the store's own files, and the store keeps it up to date. This needs a single node. Pushed rows \
 can be missing for a long time, because the store collects many before it writes a file. Run the command again to add them at once. \
