@@ -369,7 +369,7 @@ fn demo(context: &Context) -> Result<Outcome, Error> {
 
 fn build_tools(context: &Context) -> Result<Outcome, Error> {
     for name in packages::install(&context.root, packages::FOR_THE_BUILD) {
-        println!("missing: {name}; the build probably fails without it (docs/install.md)");
+        println!("missing: {name}; the build probably fails without it (docs/start/install.md)");
     }
     Ok(found(0))
 }
