@@ -1,4 +1,4 @@
-//! The picture of the demo in `docs/cli.md`: what it printed in one run, as an SVG. The text in it can be read and searched.
+//! The picture of the demo in `docs/start/cli.md`: what it printed in one run, as an SVG. The text in it can be read and searched.
 
 use std::{
     path::{Path, PathBuf},

@@ -636,8 +636,8 @@ def test_the_command_of_the_manual_reads_delta_tables(tmp_path):
     (block,) = re.findall(r"```console\n(\$ spark-submit .*?)```", page, re.S)
     (step,) = manual.commands(block, 0)
     reader = manual.Reader(tmp_path)
-    reader.follow(ROOT / "docs/cli.md")
-    place = Lineate(tmp_path / "cli", ("--data-dir", "tour"))
+    reader.follow(ROOT / "docs/start/cli.md")
+    place = Lineate(tmp_path / "start-cli", ("--data-dir", "tour"))
     place.json("export", "weather", "--as", "delta", "--output", "tables/weather")
 
     def submitted(script):
