@@ -27,7 +27,7 @@ not_in_nav: |
 nav:
   - Overview: README.md
   - From CSV to a monitored model: [start/install.md, training-sets.md, models.md, serving.md, monitoring.md]
-  - Quickstarts: [python.md, start/cli.md, start/feast.md]
+  - Quickstarts: [integrate/python.md, start/cli.md, start/feast.md]
   - Concepts: [data-model.md, time.md, guarantees.md, known-limits.md]
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, python-features.md, preview.md, recipes.md, related-tables.md, events.md]
   - Change and remove data: [backfill.md, undo.md, removing-data.md]

@@ -154,7 +154,7 @@ def members(name: str, owner: type) -> Iterator[str]:
 
 
 def python() -> Iterator[str]:
-    yield "Everything that `import lineate` exports. The [quickstart](../python.md) shows how to use it."
+    yield "Everything that `import lineate` exports. The [quickstart](../integrate/python.md) shows how to use it."
     exported = {name: getattr(lineate, name) for name in ["open", "connect", "infer", "run", "Store", *lineate.__all__]}
     errors = {name: item for name, item in exported.items() if name.endswith(("Error", "Warning"))}
     for name, item in sorted(exported.items(), key=lambda pair: pair[0] in errors):

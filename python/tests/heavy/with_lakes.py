@@ -1,4 +1,4 @@
-"""The recipes of `docs/python.md` for Iceberg and for a warehouse. PostgreSQL stands in for the warehouse."""
+"""The recipes of `docs/integrate/python.md` for Iceberg and for a warehouse. PostgreSQL stands in for the warehouse."""
 
 import re
 
@@ -35,7 +35,7 @@ with dbapi.connect(sys.argv[1], autocommit=True) as connection, connection.curso
 def job(tmp_path, monkeypatch):
     """Runs the recipe that has some text, and returns the amounts in the view."""
     monkeypatch.setenv("LINEATE_BIN", str(binary()))
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text(), re.S)
+    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "docs/integrate/python.md").read_text(), re.S)
     with lineate.open(tmp_path / "store") as store:
         store.apply(SALES, quiet=True)
 
