@@ -26,7 +26,7 @@ not_in_nav: |
   /files/
 nav:
   - Overview: README.md
-  - From CSV to a monitored model: [start/install.md, training-sets.md, models.md, start/serving.md, monitoring.md]
+  - From CSV to a monitored model: [start/install.md, training-sets.md, start/models.md, start/serving.md, monitoring.md]
   - Quickstarts: [integrate/python.md, start/cli.md, start/feast.md]
   - Concepts: [data-model.md, time.md, guarantees.md, known-limits.md]
   - Build features: [definitions.md, files.md, streaming.md, windows.md, derived-views.md, on-demand.md, python-features.md, preview.md, recipes.md, related-tables.md, events.md]

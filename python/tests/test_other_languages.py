@@ -59,8 +59,8 @@ class Example:
 def trained(tmp_path_factory) -> Path:
     """The store that the guide about models leaves."""
     reader = manual.Reader(tmp_path_factory.mktemp("guides"))
-    reader.follow(ROOT / "docs/models.md")
-    return reader.directory / "models/store"
+    reader.follow(ROOT / "docs/start/models.md")
+    return reader.directory / "start-models/store"
 
 
 @pytest.fixture
