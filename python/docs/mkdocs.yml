@@ -36,7 +36,7 @@ nav:
   - Monitor: [rules.md, checks.md, models/gates.md, console.md]
   - Audit: [audit/lineage.md, audit/predictions.md, audit/evidence.md, audit/reads.md, report.md, erasing.md]
   - Integrate: [sql.md, integrate/protocols.md, integrate/exports.md, integrate/tools.md]
-  - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/runbook.md, operate/sizing.md]
+  - Operate: [operate/server.md, operate/access.md, operate/sign-in.md, operate/cluster.md, operate/kubernetes.md, operate/backup.md, upgrading.md, operate/sizing.md, operate/runbook.md]
   - Reference:
       - reference/commands.md
       - reference/definitions.md
@@ -47,6 +47,7 @@ nav:
       - reference/errors.md
       - reference/limits.md
       - reference/metrics.md
+      - reference/platforms.md
       - Features:
           - reference/apply.md
           - reference/time.md
@@ -64,17 +65,13 @@ nav:
           - reference/delta-sources.md
           - reference/mirrors.md
           - reference/replay.md
-      - Serving and monitoring:
+      - Monitoring:
           - reference/monitoring.md
           - reference/rules.md
           - reference/console.md
-      - Audits:
-          - reference/erasure.md
-      - Integrations:
-          - reference/sql.md
-      - Operations:
-          - reference/platforms.md
-          - reference/revisions.md
+      - reference/erasure.md
+      - reference/sql.md
+      - reference/revisions.md
       - gRPC: files/proto/contents.md
       - glossary.md
       - files/CHANGELOG.md
