@@ -138,6 +138,10 @@ class Cluster:
         (leader,) = (member.node for member in members if member.leads)
         os.kill(self.processes[leader - 1], signal.SIGKILL)
 
+    def wait_for_leader(self):
+        """In tests, an election can take longer than a client retries. No read is answered without a leader."""
+        until(lambda: self.program.run("show").code == 0)
+
 
 @pytest.fixture
 def cluster(tmp_path):
@@ -218,6 +222,7 @@ def test_a_set_equals_dataset_create_although_an_executor_and_the_leader_are_kil
         cluster.kill_leader()
         os.kill(executors(spark)[0], signal.SIGKILL)
         assert not job.done() and len(names_in(s3, output)) < 60
+        cluster.wait_for_leader()
         later = {"card_id": "c0", "at": "2024-01-15T00:00:00Z", "merchant_id": 1, "amount": 1e6}
         with lineate.connect(store.address) as other:
             other.ingest("payments", later)
