@@ -16,7 +16,7 @@ def served(tmp_path):
 
 
 def test_the_program_of_arrow_flight_lists_tables_and_runs_statements(served):
-    program = installed.crate("arrow-flight", "59.3.2", "cli,flight-sql,tls-ring") / "flight_sql_client"
+    program = installed.crate("arrow-flight", "60.3.0", "cli,flight-sql,tls-ring") / "flight_sql_client"
     host, port = served.address.rsplit(":", 1)
 
     def rows(*words: str) -> list[list[str]]:
