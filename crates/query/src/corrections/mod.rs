@@ -34,7 +34,7 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use lineate_types::Revision;
-pub(crate) use released::{check_calendar, with_whole_microseconds};
+pub(crate) use released::{check_calendar, rows_with_whole_microseconds, with_whole_microseconds};
 use scalar::decimals::is_rounded_call;
 pub(crate) use scalar::{
     follows_local_clock, has_float, has_length, has_long_number, is_far, keep_digits, with_compared_numbers,

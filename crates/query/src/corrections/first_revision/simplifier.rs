@@ -3,26 +3,25 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, AsArray, make_array},
+    array::{ArrayRef, AsArray, StringArray},
     compute::cast,
-    datatypes::{DataType, Float32Type, Float64Type, Int64Type},
+    datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Float64Type, Int64Type},
 };
 use datafusion::{
     common::{
         DFSchema, ScalarValue,
-        float_semantics::has_float_leaf,
         tree_node::{Transformed, TreeNode},
     },
     error::Result as EngineResult,
     logical_expr::{
-        BinaryExpr, Expr, ExprSchemable, Operator, binary_expr, lit,
+        BinaryExpr, Cast, Expr, ExprSchemable, Operator, TryCast, binary_expr, lit,
         utils::{conjunction, split_binary, split_conjunction},
     },
 };
 
 use crate::corrections::{
     released::comparisons::{constant, constants, without_casts},
-    scalar::{is_comparison, kernel::Kernel, replace, varies},
+    scalar::{kernel::Kernel, replace, varies},
 };
 
 /// The engine compares a column with the items of a list one by one if it has at most so many.
@@ -65,6 +64,12 @@ fn mistaken(part: &Expr, schema: &DFSchema) -> Option<Expr> {
             [text, pattern] if matches_all(pattern) && varies(text) => Some(text.clone().is_not_null()),
             _ => None,
         },
+        Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field })
+            if field.data_type().is_string() =>
+        {
+            let text = FirstDigits::for_value(expr, schema)?.call((**expr).clone());
+            text.cast_to(field.data_type(), schema).ok()
+        }
         Expr::Negative(value) if is_and_or(value) && varies(value) => Some(negated(value)),
         Expr::BinaryExpr(both) => of_operator(both, schema),
         _ => None,
@@ -97,10 +102,6 @@ fn of_operator(BinaryExpr { left, op, right }: &BinaryExpr, schema: &DFSchema) -
         }
         Operator::BitwiseAnd if is_complement() => zero(),
         Operator::BitwiseOr | Operator::BitwiseXor if is_complement() => minus_one(),
-        _ if is_comparison(*op) && has_nested_floats(left, schema) && SignedZeros::of(left).is_none() => {
-            let [left, right] = [left, right].map(|side| SignedZeros.call((**side).clone()));
-            Some(binary_expr(left, *op, right))
-        }
         Operator::Or => of_disjoint_lists(left, right),
         _ => None,
     }
@@ -157,33 +158,51 @@ fn matches_all(pattern: &Expr) -> bool {
     constant(pattern).is_some_and(|pattern| pattern.try_as_str().flatten() == Some(".*"))
 }
 
-fn has_nested_floats(value: &Expr, schema: &DFSchema) -> bool {
-    value.get_type(schema).is_ok_and(|found| found.is_nested() && has_float_leaf(&found))
+/// Prints no more digits of a decimal than its type has. Arithmetic can exceed those, and then the last digits were left out.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct FirstDigits {
+    precision: u8,
+    scale: u8,
 }
 
-/// Keeps -0.0 below 0.0 in lists, maps and structs that are compared. Each float with a minus moves one step down, so their order stays.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct SignedZeros;
+impl FirstDigits {
+    /// Returns `None` unless a value is a decimal whose type could not grow.
+    fn for_value(value: &Expr, schema: &DFSchema) -> Option<Self> {
+        match value.get_type(schema).ok()? {
+            DataType::Decimal128(precision @ DECIMAL128_MAX_PRECISION, scale)
+            | DataType::Decimal256(precision @ DECIMAL256_MAX_PRECISION, scale) => {
+                Some(Self { precision, scale: u8::try_from(scale).ok()? })
+            }
+            _ => None,
+        }
+    }
 
-impl Kernel for SignedZeros {
-    const NAME: &'static str = "signed_zeros";
+    fn cut(&self, text: &str) -> String {
+        let mut digits = text.replace('.', "");
+        let length = usize::from(self.precision) + usize::from(text.starts_with('-'));
+        if digits.len() <= length || text.trim_start_matches('-').starts_with('0') {
+            return text.to_owned();
+        }
+        digits.truncate(length);
+        if self.scale > 0 {
+            digits.insert(length - usize::from(self.scale), '.');
+        }
+        digits
+    }
+}
+
+impl Kernel for FirstDigits {
+    const NAME: &'static str = "as_released";
+    const IS_UNNAMED: bool = true;
+
+    fn return_type(&self, _: &DataType) -> DataType {
+        DataType::Utf8
+    }
 
     fn compute(&self, values: &ArrayRef) -> EngineResult<ArrayRef> {
-        if let Some(floats) = values.as_primitive_opt::<Float64Type>() {
-            let lower =
-                |value: f64| f64::from_bits(value.to_bits().saturating_add(value.is_sign_negative().into()));
-            return Ok(Arc::new(floats.unary::<_, Float64Type>(lower)));
-        }
-        if let Some(floats) = values.as_primitive_opt::<Float32Type>() {
-            let lower =
-                |value: f32| f32::from_bits(value.to_bits().saturating_add(value.is_sign_negative().into()));
-            return Ok(Arc::new(floats.unary::<_, Float32Type>(lower)));
-        }
-        let whole = values.to_data();
-        let parts =
-            whole.child_data().iter().map(|part| Ok(self.compute(&make_array(part.clone()))?.to_data()));
-        let parts = parts.collect::<EngineResult<Vec<_>>>()?;
-        Ok(make_array(whole.into_builder().child_data(parts).build()?))
+        let texts = cast(values, &DataType::Utf8)?;
+        let cut = texts.as_string::<i32>().iter().map(|text| text.map(|text| self.cut(text)));
+        Ok(Arc::new(cut.collect::<StringArray>()))
     }
 }
 

@@ -1,9 +1,9 @@
 //! The casts whose values Arrow 60 has changed. Each gets steps before it, so that the cast itself stays as it was written.
 
-use std::{slice, sync::Arc};
+use std::{borrow::Cow, slice, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, StringArray, make_array},
+    array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray, make_array},
     compute::{CastOptions, cast, cast_with_options, max, min, nullif},
     datatypes::{DataType, Decimal128Type, Decimal256Type, FieldRef, Float64Type, Int64Type, TimeUnit, i256},
     temporal_conversions::timestamp_s_to_datetime,
@@ -31,6 +31,8 @@ enum BeforeCast {
     Truncate(TimeUnit),
     /// Removes all white space of Unicode around a number. Arrow only knows that of ASCII.
     Trim,
+    /// Removes a plus and leading zeros from the month and the day of a date whose year has a sign. Arrow only reads two digits.
+    ShortenDate,
     /// Writes a local time with an offset in whole minutes. Arrow writes it in UTC if the offset had seconds, as most did before 1900.
     Print,
     /// Fails for a time outside of the calendar, even in `TRY_CAST`.
@@ -75,6 +77,20 @@ pub(crate) fn with_whole_microseconds(feature: Expr, schema: &DFSchema) -> Expr 
     }
 }
 
+/// Cuts the nanoseconds off in each column of times.
+///
+/// # Errors
+/// Such a column cannot be read.
+pub(crate) fn rows_with_whole_microseconds(rows: &RecordBatch) -> EngineResult<RecordBatch> {
+    let whole = |column: &ArrayRef| match column.data_type() {
+        DataType::Timestamp(TimeUnit::Nanosecond, _) => truncate(column, TimeUnit::Microsecond),
+        _ => Ok(column.clone()),
+    };
+    let columns = rows.columns().iter().map(whole).collect::<EngineResult<Vec<_>>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));
+    Ok(RecordBatch::try_new_with_options(rows.schema(), columns, &options)?)
+}
+
 fn steps(from: &DataType, to: &DataType, is_tried: bool, takes_new_formats: bool) -> Vec<BeforeCast> {
     use DataType::{Date32, Decimal128, Decimal256, Float32, Float64, Struct, Time64, Timestamp};
     let reject = |values| BeforeCast::Reject { values, to: to.clone(), is_tried };
@@ -101,6 +117,9 @@ fn steps(from: &DataType, to: &DataType, is_tried: bool, takes_new_formats: bool
         (text, _)
             if text.is_string() && (to.is_decimal() || matches!(to, Timestamp(..) | Date32 | Time64(_))) =>
         {
+            if *to == Date32 {
+                found.push(BeforeCast::ShortenDate);
+            }
             found.push(if to.is_decimal() { BeforeCast::Trim } else { reject(Unreadable::UnclearTime) });
             if !takes_new_formats {
                 found.push(reject(Unreadable::NewFormat));
@@ -123,7 +142,7 @@ fn steps(from: &DataType, to: &DataType, is_tried: bool, takes_new_formats: bool
 }
 
 /// The items of a list, the entries of a map, or the fields of a struct.
-fn parts(whole: &DataType) -> &[FieldRef] {
+pub(super) fn parts(whole: &DataType) -> &[FieldRef] {
     use DataType::{FixedSizeList, LargeList, List, Map, Struct};
     match whole {
         List(item) | LargeList(item) | FixedSizeList(item, _) | Map(item, _) => slice::from_ref(item),
@@ -181,6 +200,14 @@ impl Kernel for BeforeCast {
                     texts.as_string::<i32>().iter().map(|text| text.map(str::trim)).collect();
                 Ok(cast(&trimmed, values.data_type())?)
             }
+            Self::ShortenDate => {
+                let texts = cast(values, &DataType::Utf8)?;
+                let dates = texts.as_string::<i32>().iter();
+                let short: StringArray = dates
+                    .map(|date| date.map(|date| short_date(date).map_or(Cow::Borrowed(date), Cow::Owned)))
+                    .collect();
+                Ok(cast(&short, values.data_type())?)
+            }
             Self::Print => print(values),
             Self::WithinCalendar => check_calendar(values).map(|()| values.clone()),
             Self::Reject { values: unreadable, to, is_tried } => {
@@ -235,6 +262,14 @@ fn truncate(times: &ArrayRef, coarser: TimeUnit) -> EngineResult<ArrayRef> {
     let counts = cast(times, &DataType::Int64)?;
     let whole = counts.as_primitive::<Int64Type>().unary::<_, Int64Type>(|count| count - count % step);
     Ok(make_array(whole.into_data().into_builder().data_type(times.data_type().clone()).build()?))
+}
+
+/// Returns `None` unless a text is a year with a sign, and two more numbers.
+fn short_date(text: &str) -> Option<String> {
+    let (year, rest) = text.strip_prefix(['+', '-'])?.split_once('-')?;
+    let (month, day) = rest.split_once('-')?;
+    let (month, day) = (month.parse::<u32>().ok()?, day.parse::<u32>().ok()?);
+    Some(format!("{}{year}-{month:02}-{day:02}", &text[..1]))
 }
 
 fn print(times: &ArrayRef) -> EngineResult<ArrayRef> {

@@ -1,5 +1,5 @@
 //! Rare forms whose released values are plainly wrong. A revision that [corrects](lineate_types::Revision::corrects_rare_forms) them
-//! does without this module, and without [`super::subqueries`].
+//! does without this module, and without [`super::subqueries`] and [`super::zeros`].
 
 use std::{cell::Cell, mem, sync::Arc};
 

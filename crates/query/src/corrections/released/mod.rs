@@ -17,6 +17,7 @@ mod subqueries;
 pub(super) mod summaries;
 mod unreadable;
 mod vectors;
+mod zeros;
 
 use std::cell::Cell;
 
@@ -36,7 +37,7 @@ use datafusion::{
 };
 use lineate_types::Revision;
 
-pub(crate) use self::casts::{check_calendar, with_whole_microseconds};
+pub(crate) use self::casts::{check_calendar, rows_with_whole_microseconds, with_whole_microseconds};
 pub(super) use self::{
     casts::divide,
     mistakes::HIDE_OFFSETS,
@@ -123,7 +124,10 @@ fn restoration(revision: Revision) -> impl Fn(Expr, &DFSchema) -> Expr {
         if !revision.corrects_rare_forms() {
             mistakes::keep(&mut part, schema, &has_hidden_values);
         }
-        let part = functions::restore(part, schema);
+        let mut part = functions::restore(part, schema);
+        if !revision.corrects_rare_forms() {
+            part = zeros::SignedZeros::new(revision).restore(part, schema);
+        }
         // The corrections have hidden the other casts that were dropped.
         comparisons::without_casts(&part, schema, |from, to| from.is_integer() && to.is_integer())
             .unwrap_or(part)

@@ -31,7 +31,10 @@ use datafusion::{
 };
 use lineate_types::Revision;
 
-use super::subqueries::{ASSUME_ROWS, FORGET_ROWS};
+use super::{
+    subqueries::{ASSUME_ROWS, FORGET_ROWS},
+    zeros::SignedZeros,
+};
 use crate::{Error, Result, corrections::relational::Rewrites, walk};
 
 /// The name of the table with the recursive part of a query, and the start of the names of its columns.
@@ -78,6 +81,9 @@ pub(in crate::corrections) fn optimizer_rules(
         } else {
             rules.push(rule);
         }
+    }
+    if !revision.corrects_rare_forms() {
+        rules.push(Arc::new(SignedZeros::new(revision)));
     }
     rules
 }

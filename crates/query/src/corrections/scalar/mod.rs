@@ -325,7 +325,7 @@ pub(super) fn is_comparison(operator: Operator) -> bool {
 }
 
 /// The operands that a part compares with each other, without returning one of them.
-fn compared(part: &mut Expr) -> Vec<&mut Expr> {
+pub(super) fn compared(part: &mut Expr) -> Vec<&mut Expr> {
     match part {
         Expr::BinaryExpr(both) if is_comparison(both.op) => vec![&mut both.left, &mut both.right],
         Expr::Between(range) => vec![&mut range.expr, &mut range.low, &mut range.high],

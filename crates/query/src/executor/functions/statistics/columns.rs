@@ -15,7 +15,7 @@ use futures::StreamExt;
 use lineate_statistics::{Counts, Kind, Profile, Values};
 use tokio::task::spawn_blocking;
 
-use crate::{Error, error::passed_on};
+use crate::{Error, corrections::rows_with_whole_microseconds, error::passed_on};
 
 /// Columns are worked on in several threads once there are so many values.
 const STEP_VALUES: usize = 2 * 1024 * 1024;
@@ -109,7 +109,7 @@ async fn read<Column: Send + 'static>(
             has_more = batch.is_some();
             values += batch.as_ref().map_or(0, |batch| batch.num_rows() * batch.num_columns().max(1));
             bytes += batch.as_ref().map_or(0, RecordBatch::get_array_memory_size);
-            step.extend(batch);
+            step.extend(batch.as_ref().map(rows_with_whole_microseconds).transpose()?);
         }
         let add_step =
             move |mut column| step.iter().try_for_each(|batch| add(&mut column, batch)).map(|()| column);
