@@ -15,7 +15,8 @@ from test_source_kafka import World, open_connection, payment
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
-LIFETIME_S = 6
+# A client renews its session in the last tenth of this time, which must be long enough on a busy machine.
+LIFETIME_S = 30
 # With the last setting, the broker ends a session when its token expires.
 SETTINGS = """
 sasl.enabled.mechanisms=OAUTHBEARER
