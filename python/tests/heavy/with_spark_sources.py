@@ -37,9 +37,15 @@ def spark(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunStatement]:
         process = subprocess.Popen(command, cwd=directory, env=tool.variables(SPARK_LOCAL_IP="127.0.0.1"), **streams)
 
     def run(statement: str) -> list[Row]:
+        assert process.poll() is None, "Spark has ended in an earlier test"
         print(statement, file=process.stdin, flush=True)
         is_readable, _, _ = select.select([process.stdout], [], [], DEADLINE_S)
-        answer = process.stdout.readline() if is_readable else ""
+        if not is_readable:
+            # Its late answer would be taken for that of the next statement.
+            process.kill()
+            process.wait()
+            pytest.fail(f"no answer within {DEADLINE_S} s: {statement}\n{log.read_text()[-8000:]}")
+        answer = process.stdout.readline()
         assert answer.startswith("["), f"{statement}\n{answer}{log.read_text()[-8000:]}"
         return json.loads(answer)
 
