@@ -11,6 +11,7 @@ pub mod any;
 pub mod codec;
 mod convert;
 mod error;
+mod notices;
 pub mod peer;
 pub mod reference;
 pub mod status;
@@ -18,6 +19,7 @@ pub mod v1;
 
 pub use convert::{cell_status, file_options, hash, match_mode};
 pub use error::Error;
+pub use notices::{actions, phrase};
 pub use reference::Reference;
 
 /// The files of [`v1`] with their comments, as an encoded `FileDescriptorSet`.

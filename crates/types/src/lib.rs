@@ -1,11 +1,11 @@
-//! The basic types of Lineate: ids, names, data types, keys, times, hashes, limits and error kinds.
+//! The basic types of Lineate: ids, names, data types, keys, times, hashes, limits, error kinds and notices.
 //!
 //! Everything here is plain data with one canonical text or byte encoding. Invariants:
 //! - nothing here uses a disk, a network, a clock or a random number generator;
 //! - text and byte encodings round-trip;
 //! - `docs/formats/` specifies the byte encodings, which never change without a new version.
 //!
-//! Deliberately absent: Arrow (see `lineate-segment`) and messages (see `lineate-proto`).
+//! Deliberately absent: Arrow (see `lineate-segment`) and the messages of the wire (see `lineate-proto`).
 
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!("lengths and places in files are 64 bits wide, and must fit in `usize`");
@@ -24,6 +24,7 @@ mod id;
 mod key;
 mod known_after;
 pub mod limits;
+mod message;
 mod name;
 mod node_ref;
 mod past;
@@ -63,6 +64,7 @@ pub use hash_prefix::HashPrefix;
 pub use id::{Bucket, BucketRange, BucketRanges, GroupId, HistoryId, ViewId};
 pub use key::{EntityKey, KEY_FORMAT_VERSION, KeyError, KeyType, KeyValue};
 pub use known_after::KnownAfter;
+pub use message::{Action, Notice, NoticeCode, Phrase, Severity, Subject};
 pub use name::{Name, NameError, VersionedName};
 pub use node_ref::{NodeKind, NodeRef, ParseNodeRefError};
 pub use past::Past;
