@@ -27,6 +27,9 @@ macro_rules! phrase {
         let text = ::std::format!($format $(, $value)* $(, $name = $name)+);
         $crate::Phrase::with_actions(text, [$($name.actions()),+].concat())
     }};
+    ($format:literal $(, $value:expr)* $(,)?) => {
+        $crate::Phrase::from(::std::format!($format $(, $value)*))
+    };
 }
 
 impl Phrase {
