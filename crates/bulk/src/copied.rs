@@ -86,6 +86,7 @@ pub fn without_files(view: ViewId, from: FilledFrom, segments: Vec<SegmentInfo>,
         run: None,
         filled_from: Some(from),
         restates: None,
+        kind: None,
         copies: None,
     }
 }

@@ -153,6 +153,7 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         run: None,
         filled_from: None,
         restates: None,
+        kind: None,
         copies: None,
     };
     Some(Work { command: Command::Load(load), files: vec![file] })

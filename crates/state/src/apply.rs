@@ -507,16 +507,16 @@ fn withdraw(
     refresh: Option<&ViewPosition>,
     batch: &mut KvBatch,
 ) -> Result<Reply> {
-    let Withdraw { rows, note, replacement, further_loads } = withdraw;
+    let Withdraw { rows, note, replacement, further_loads, kind } = withdraw;
     release::check_withdrawal(&parts.meta(), &rows)?;
-    let checked = parts.meta().check_withdrawal(at, agent, &rows, note)?;
+    let checked = parts.meta().check_withdrawal(at, agent, &rows, kind, note)?;
     let mut further = Vec::new();
     if let Some(loads) = further_loads {
         let meta = parts.meta();
         meta.check_further_loads(&rows, &loads, replacement.is_some())?;
         for rows in loads.into_iter().map(crate::command::WithdrawnRows::Load) {
             release::check_withdrawal(&meta, &rows)?;
-            further.push(meta.check_withdrawal(at, agent, &rows, note)?);
+            further.push(meta.check_withdrawal(at, agent, &rows, kind, note)?);
         }
     }
     let loads = match replacement.map(|command| *command) {

@@ -4,6 +4,7 @@ mod advance;
 mod copies;
 mod dataset;
 mod gate;
+mod load_kind;
 mod model;
 mod objects;
 mod reply;
@@ -32,6 +33,7 @@ pub use advance::{Advance, RefreshChange, RefreshPosition, ViewPosition};
 pub use copies::CopiedRows;
 pub use dataset::{ColumnDraft, CreateDataset, FileDraft, ViewMatches};
 pub use gate::{ApproveFor, Evaluate, PromoteThroughGate};
+pub use load_kind::LoadKind;
 pub use model::{ArtifactDraft, Promote, RegisterModel};
 pub use objects::{ChangeObjects, ObjectName, UploadedFile};
 pub use reply::Reply;
@@ -46,7 +48,7 @@ pub use source_step::{
     DriftState, DriftStatistic, KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom,
 };
 pub use spine::{SpineDraft, SplitDraft, TargetDraft};
-pub use withdraw::{Withdraw, WithdrawnRows};
+pub use withdraw::{Withdraw, WithdrawalKind, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -561,7 +563,7 @@ pub struct Load {
     /// The record of the run that made the files.
     #[n(5)]
     pub run: Option<Hash>,
-    /// The rows that it copies. Since level 3, these can be rows of its own view, with values from its files.
+    /// The rows that it copies, unless it has a `kind`. Since level 3, these can be rows of its own view, with values from its files.
     #[n(6)]
     pub filled_from: Option<FilledFrom>,
     /// The same rows for each copy of the events. `None` if there is no copy. Since level 2.
@@ -570,6 +572,9 @@ pub struct Load {
     /// `Some(true)` if its request has said `past: restate`, and otherwise `None`. Since level 18.
     #[n(8)]
     pub restates: Option<bool>,
+    /// Where its rows come from. Since level 20.
+    #[n(9)]
+    pub kind: Option<LoadKind>,
 }
 
 impl Load {

@@ -60,6 +60,7 @@ pub fn streamed_from(meta: &Meta, source: Hash) -> Result<Option<StreamedRows>> 
         rows: WithdrawnRows::Pushed { views: Vec::new(), first, last },
         spans: fed.map(|other| (other.history, Vec::new())).collect(),
         record: None,
+        kind: None,
     })?;
     others.retain(|other| *other != own);
     Ok(Some(StreamedRows { project: seal.project.clone(), view, first, last, seal: own, others }))

@@ -450,6 +450,7 @@ impl HistoryChange {
                 run: None,
                 filled_from: None,
                 restates: None,
+                kind: None,
                 copies: None,
             };
             command = Some(Box::new(Command::Load(load)));
@@ -460,6 +461,7 @@ impl HistoryChange {
                 note,
                 replacement: command,
                 further_loads: None,
+                kind: None,
             };
             command = Some(Box::new(Command::Withdraw(withdraw)));
         }

@@ -500,7 +500,18 @@ impl Loading<'_> {
         let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
         let is_restating = self.route == LoadRoute::Request(Some(Past::Restate));
         let restates = is_restating.then_some(true);
-        let load = Load { view, sources, again, hashes, segments, run, filled_from: None, copies, restates };
+        let load = Load {
+            view,
+            sources,
+            again,
+            hashes,
+            segments,
+            run,
+            filled_from: None,
+            copies,
+            restates,
+            kind: None,
+        };
         Ok((load, rows.notices))
     }
 

@@ -51,7 +51,13 @@ impl WithdrawRequest {
     pub(super) fn command(&self, note: Option<Hash>, replacement: Option<Command>) -> Result<Command> {
         let note = note.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
         let replacement = replacement.map(Box::new);
-        Ok(Command::Withdraw(Withdraw { rows: self.rows.clone(), note, replacement, further_loads: None }))
+        Ok(Command::Withdraw(Withdraw {
+            rows: self.rows.clone(),
+            note,
+            replacement,
+            further_loads: None,
+            kind: None,
+        }))
     }
 }
 
@@ -129,6 +135,7 @@ impl Replaced {
             note: note.ok_or_else(|| Error::Internal("a text has no commitment".into()))?,
             replacement: Some(Box::new(load)),
             further_loads: Some(ids.collect()),
+            kind: None,
         }))
     }
 }

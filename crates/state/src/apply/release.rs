@@ -4,7 +4,13 @@
 use lineate_types::{HistoryId, TimestampUs};
 
 use super::Parts;
-use crate::{Error, Refusal, Result, command::WithdrawnRows, level::Level, meta::Meta, rows::History};
+use crate::{
+    Error, Refusal, Result,
+    command::{LoadKind, WithdrawnRows},
+    level::Level,
+    meta::Meta,
+    rows::History,
+};
 
 /// Checks that some histories got and lost no rows after a commit time.
 pub(super) fn check_unchanged(
@@ -30,9 +36,7 @@ pub(super) fn check_unchanged(
 pub(super) fn check_withdrawal(meta: &Meta, rows: &WithdrawnRows) -> Result<()> {
     let WithdrawnRows::Load(id) = rows else { return Ok(()) };
     let load = meta.load(*id).filter(|_| meta.level() >= Level::REVISIONS);
-    let has_tombstones = load.is_some_and(|load| {
-        load.files.is_empty() && load.filled_from.is_some_and(|from| from.view == load.view)
-    });
+    let has_tombstones = load.is_some_and(|load| matches!(load.kind(), LoadKind::ReleaseDeletions(_)));
     if !has_tombstones {
         return Ok(());
     }

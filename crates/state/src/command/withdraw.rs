@@ -22,6 +22,27 @@ pub struct Withdraw {
     /// same commit time. Since level 18.
     #[n(3)]
     pub further_loads: Option<Vec<LoadId>>,
+    /// What becomes of the rows. Since level 20.
+    #[n(4)]
+    pub kind: Option<WithdrawalKind>,
+}
+
+/// What becomes of withdrawn rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum WithdrawalKind {
+    /// All are taken back. Other rows can replace them.
+    #[n(0)]
+    Whole,
+    /// Those of one file are taken back. Those of the load's other files are loaded again.
+    #[n(1)]
+    File,
+    /// The replay of a source has them again, with repaired values.
+    #[n(2)]
+    Replay,
+    /// Those that a comparison no longer found are taken back. The others are loaded again.
+    #[n(3)]
+    Removal,
 }
 
 /// Which rows are withdrawn.

@@ -60,7 +60,7 @@ impl Meta {
         meta.restore_ledger(kv, tree)?;
         meta.restore_row_tables(kv, tree)?;
         scan_kind(kv, tree, layout::LOAD, |key, value| {
-            meta.insert_load(LoadId(layout::read_number(key)?), codec::decode("load", value)?);
+            meta.restore_load(LoadId(layout::read_number(key)?), codec::decode("load", value)?);
             Ok(())
         })?;
         scan_kind(kv, tree, layout::SEAL, |key, value| {

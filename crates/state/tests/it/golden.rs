@@ -105,6 +105,7 @@ fn commands() -> Vec<Command> {
             run: None,
             filled_from: None,
             restates: None,
+            kind: None,
             copies: None,
         }),
         Command::Compact(Compact { history: HistoryId(2), inputs: vec![1, 2], output: segment(2, 1, 5) }),
@@ -205,6 +206,7 @@ fn commands() -> Vec<Command> {
             run: None,
             filled_from: Some(FilledFrom { view: ViewId(1), up_to: TimestampUs(4) }),
             restates: None,
+            kind: None,
             copies: None,
         }),
         Command::Remove(Remove {
@@ -250,6 +252,7 @@ fn commands() -> Vec<Command> {
             run: None,
             filled_from: None,
             restates: None,
+            kind: None,
             copies: None,
         }]),
         Command::RaiseLevel(RaiseLevel {

@@ -188,6 +188,7 @@ pub(crate) fn load(view: u32, files: &[u8], again: bool) -> Command {
         run: None,
         filled_from: None,
         restates: None,
+        kind: None,
         copies: None,
     })
 }

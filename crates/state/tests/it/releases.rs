@@ -43,6 +43,7 @@ fn withdraw(id: u64) -> Command {
         note: hash(70),
         replacement: None,
         further_loads: None,
+        kind: None,
     })
 }
 

@@ -12,7 +12,7 @@ use crate::host::{Host, hash, load, refusal};
 
 fn withdraw(id: u64, replacement: Option<Command>) -> Command {
     let (rows, replacement) = (WithdrawnRows::Load(LoadId(id)), replacement.map(Box::new));
-    Command::Withdraw(Withdraw { rows, note: hash(70), replacement, further_loads: None })
+    Command::Withdraw(Withdraw { rows, note: hash(70), replacement, further_loads: None, kind: None })
 }
 
 fn with_two_loads() -> Host {
@@ -78,6 +78,7 @@ fn rewritten_loads_are_only_withdrawn_with_their_last_replay() {
         };
         host.apply(Command::Withdraw(Withdraw {
             further_loads: None,
+            kind: None,
             rows,
             note: hash(70 + id as u8),
             replacement: replacement.map(Box::new),
@@ -116,11 +117,11 @@ fn golden_bytes_of_withdrawals() {
     let rows = WithdrawnRows::Pushed { views: vec![ViewId(3)], first, last };
     let replacement = Some(Box::new(Command::CompareStates));
     let commands = [
-        Withdraw { rows: WithdrawnRows::Load(LoadId(2)), note, replacement, further_loads: None },
-        Withdraw { rows: rows.clone(), note, replacement: None, further_loads: None },
+        Withdraw { rows: WithdrawnRows::Load(LoadId(2)), note, replacement, further_loads: None, kind: None },
+        Withdraw { rows: rows.clone(), note, replacement: None, further_loads: None, kind: None },
     ];
     let spans = [(HistoryId(4), vec![WithdrawnSpan { first, last, at }])].into();
-    let stored = Withdrawal { at, rows, spans, record: Some(note) };
+    let stored = Withdrawal { at, rows, spans, record: Some(note), kind: None };
     let note = format!("5820{}", "ab".repeat(32));
     assert_eq!(
         commands.map(|command| hex::encode(codec::encode(&Command::Withdraw(command)))),
@@ -134,7 +135,7 @@ fn golden_bytes_of_further_loads() {
     let (rows, note) = (WithdrawnRows::Load(LoadId(2)), Hash::from_bytes([0xab; 32]));
     let (replacement, further_loads) =
         (Some(Box::new(Command::CompareStates)), Some(vec![LoadId(3), LoadId(5)]));
-    let command = Command::Withdraw(Withdraw { rows, note, replacement, further_loads });
+    let command = Command::Withdraw(Withdraw { rows, note, replacement, further_loads, kind: None });
     let expected = format!("048218238184820081025820{}82181880820305", "ab".repeat(32));
     assert_eq!(hex::encode(codec::encode(&command)), expected);
 }

@@ -259,22 +259,12 @@ impl<'a> Converter<'a> {
             run: None,
             is_of_source: None,
         });
-        let state = LoadState {
-            is_of_source: None,
-            contents: None,
-            name: None,
-            view: state.view,
-            history: state.history,
-            files: state.sources.iter().map(|file| Some(file.physical)).collect(),
-            commit_time: old.commit_time,
-            record: record.id(),
-            rows: old.rows,
-            segments: old.segments.len() as u64,
-            segment_bytes: self.load_bytes.get(&old.number).copied().unwrap_or_default(),
-            filled_from: None,
-            restates: None,
-            refreshed_for: None,
-        };
+        let files = state.sources.iter().map(|file| Some(file.physical)).collect();
+        let mut state = LoadState::of_format_2(state.view, state.history, old.commit_time, record.id());
+        state.files = files;
+        state.rows = old.rows;
+        state.segments = old.segments.len() as u64;
+        state.segment_bytes = self.load_bytes.get(&old.number).copied().unwrap_or_default();
         self.pairs.load(old.number, &state)?;
         Ok(record)
     }

@@ -179,6 +179,7 @@ impl Remainder {
             run: self.load.run,
             filled_from: None,
             restates: None,
+            kind: None,
             copies: (!self.copies.is_empty()).then(|| self.copies.clone()),
         })
     }

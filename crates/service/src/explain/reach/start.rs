@@ -121,6 +121,7 @@ impl Start {
             rows: WithdrawnRows::Pushed { views: Vec::new(), first, last },
             spans: pushed.histories.iter().map(|history| (*history, Vec::new())).collect(),
             record: None,
+            kind: None,
         })?);
         self.first = self.first.min(first);
         self.pushes.push(pushed);
@@ -152,6 +153,6 @@ impl PushedRows {
         }
         let first = spans.values().flatten().map(|span| span.first).min()?;
         let rows = WithdrawnRows::Pushed { views: Vec::new(), first, last: *self.commits.end() };
-        Some(Withdrawal { at, rows, spans, record: None })
+        Some(Withdrawal { at, rows, spans, record: None, kind: None })
     }
 }

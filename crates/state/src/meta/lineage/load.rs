@@ -7,12 +7,12 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
 
-use super::inputs::Inputs;
+use super::{inputs::Inputs, load_kinds::UnstatedKind};
 use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
-    command::{FilledFrom, Load, RefreshChange, SourceDraft, ViewPosition},
+    command::{FilledFrom, Load, LoadKind, RefreshChange, SourceDraft, ViewPosition},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{ReadLog, RunSummary, RunToSeal},
@@ -45,10 +45,10 @@ pub struct LoadState {
     /// The size of the segments and their key indexes in bytes.
     #[n(7)]
     pub segment_bytes: u64,
-    /// The rows that it has copied. With files, these are rows of its own view, and the files have some of their values.
+    /// The rows that it has copied, unless it states its kind.
     #[n(8)]
     pub filled_from: Option<FilledFrom>,
-    /// The time for which it has refreshed a derived view. Since level 3.
+    /// The time for which it has refreshed a derived view, unless it states its kind. Since level 3.
     #[n(9)]
     pub refreshed_for: Option<TimestampUs>,
     /// The BLAKE3 hash of each of `files` that is an identity. `None` if there is none. Since level 4.
@@ -63,9 +63,42 @@ pub struct LoadState {
     /// True if its request has said `past: restate`, and otherwise `None`. Since level 18.
     #[n(13)]
     pub restates: Option<bool>,
+    /// The kind that its command has stated. Since level 20.
+    #[n(14)]
+    stated_kind: Option<LoadKind>,
+    /// The stated or the inferred kind. An inferred one is not stored, so an old log gives the same state in every release.
+    #[cbor(skip)]
+    kind: LoadKind,
 }
 
 impl LoadState {
+    /// A load of files that does not state its kind, as the upgrade of format 2 stores it. It has no files and rows yet.
+    pub fn of_format_2(view: ViewId, history: HistoryId, commit_time: TimestampUs, record: Hash) -> Self {
+        Self {
+            view,
+            history,
+            files: Vec::new(),
+            commit_time,
+            record,
+            rows: 0,
+            segments: 0,
+            segment_bytes: 0,
+            filled_from: None,
+            refreshed_for: None,
+            contents: None,
+            name: None,
+            is_of_source: None,
+            restates: None,
+            stated_kind: None,
+            kind: LoadKind::Files,
+        }
+    }
+
+    /// Where its rows come from.
+    pub const fn kind(&self) -> LoadKind {
+        self.kind
+    }
+
     /// Whether a hash is that of one of its `files`, or of its name.
     pub(in crate::meta) fn is_known_by(&self, hash: Hash) -> bool {
         self.name == Some(hash) || self.files.contains(&Some(hash))
@@ -131,6 +164,9 @@ impl Meta {
     ) -> Result<CheckedLoad> {
         let is_source_step = matches!(position, Some(ViewPosition::Source(_)));
         let refresh = position.filter(|_| !is_source_step);
+        let refreshed_for =
+            refresh.map(|next| next.refresh().at).filter(|_| self.level() >= Level::WITHDRAWALS);
+        let kind = self.check_load_kind(&load, refreshed_for)?;
         let has_delay = self.catalog.view_by_id(load.view).is_some_and(|view| view.known_after().is_some());
         let is_of_source = (is_source_step && has_delay && self.level() >= Level::SKEW).then_some(true);
         let (project, view_record) = self.project_and_record(load.view)?;
@@ -148,7 +184,7 @@ impl Meta {
         if !load.again && name.map_or_else(has_a_file, is_there) {
             return Err(Refusal::FileAlreadyLoaded.into());
         }
-        if load.filled_from.is_some_and(|from| self.has_lost_rows(from.view, from.up_to)) {
+        if kind.copied_from().is_some_and(|from| self.has_lost_rows(from.view, from.up_to)) {
             return Err(Error::Conflict(
                 "nothing was filled, because rows were withdrawn while they were copied; fill the view again"
                     .into(),
@@ -156,12 +192,9 @@ impl Meta {
         }
         let rows = load.segments.iter().map(|segment| segment.rows).sum();
         let in_files: u64 = load.sources.iter().map(|source| source.rows).sum();
-        let inputs = match (self.queried_inputs(&load, refresh)?, &load.filled_from) {
+        let inputs = match (self.queried_inputs(load.view, kind, refresh)?, kind) {
             (Some(inputs), _) => inputs,
-            // The tombstones of held rows that are released.
-            (None, Some(from))
-                if load.sources.is_empty() && from.view == load.view && self.level() >= Level::WATCHES =>
-            {
+            (None, LoadKind::ReleaseDeletions(from)) if self.level() >= Level::WATCHES => {
                 if self.fills_of(history).any(|(other, _)| other.commit_time > from.up_to) {
                     return Err(Error::Conflict(
                         "nothing was released, because the held rows changed meanwhile; repeat it".into(),
@@ -169,17 +202,22 @@ impl Meta {
                 }
                 self.inputs_at(&project, &[history].into(), from.up_to)?
             }
-            (None, Some(from)) if load.sources.is_empty() => self.filled_inputs(&project, load.view, from)?,
-            // Copies of the view's own rows, with values from the files.
-            (None, Some(from)) if from.view == load.view && self.level() >= Level::WITHDRAWALS => {
+            (None, LoadKind::Fill(from) | LoadKind::Release(from) | LoadKind::ReleaseDeletions(from)) => {
+                self.filled_inputs(&project, load.view, &from)?
+            }
+            (None, LoadKind::Values(from) | LoadKind::Replay(from))
+                if from.view == load.view && self.level() >= Level::WITHDRAWALS =>
+            {
                 self.inputs_at(&project, &[history].into(), from.up_to)?
             }
-            _ if load.sources.is_empty() => {
+            (None, LoadKind::Refresh(_)) => {
                 return Err(Error::Invalid("a load without files was asked for".into()));
             }
-            _ => Inputs::default(),
+            (None, LoadKind::Files | LoadKind::Remainder | LoadKind::Values(_) | LoadKind::Replay(_)) => {
+                Inputs::default()
+            }
         };
-        if load.filled_from.is_none() && refresh.is_none() && rows != in_files {
+        if kind.has_rows_of_files() && rows != in_files {
             return Err(Error::Invalid(format!(
                 "the files of the load have {in_files} rows, but its segments have {rows}"
             )));
@@ -217,9 +255,9 @@ impl Meta {
             segments: load.segments.len() as u64,
             segment_bytes: load.segments.iter().map(|info| info.segment_bytes + info.key_index_bytes).sum(),
             filled_from: load.filled_from,
-            refreshed_for: refresh
-                .map(|next| next.refresh().at)
-                .filter(|_| self.level() >= Level::WITHDRAWALS),
+            refreshed_for: refreshed_for.filter(|_| load.kind.is_none()),
+            stated_kind: load.kind,
+            kind,
         };
         let inputs = sources.into_iter().chain(inputs.collections).collect();
         Ok(CheckedLoad { id, inputs, record, state, copies })
@@ -246,10 +284,15 @@ impl Meta {
     }
 
     /// Returns the loads and sealed runs that a refresh has read. `None` for another load, whose view must not be derived.
-    fn queried_inputs(&self, load: &Load, refresh: Option<&ViewPosition>) -> Result<Option<Inputs>> {
-        let view = self.catalog.view_by_id(load.view).ok_or_else(|| Error::no_view(load.view))?;
+    fn queried_inputs(
+        &self,
+        view: ViewId,
+        kind: LoadKind,
+        refresh: Option<&ViewPosition>,
+    ) -> Result<Option<Inputs>> {
+        let view = self.catalog.view_by_id(view).ok_or_else(|| Error::no_view(view))?;
         let Some(next) = refresh else { return self.catalog.check_writable(view).map(|()| None) };
-        if !load.sources.is_empty() || load.filled_from.is_some() {
+        if !matches!(kind, LoadKind::Refresh(_)) {
             return Err(Error::Invalid("a refresh has no other rows than the result of its query".into()));
         }
         if let Some(RefreshChange::Tombstones { of }) = next.change() {
@@ -273,15 +316,23 @@ impl Meta {
         self.inputs_within(&view.project, &histories, up_to, None, next.scanned()).map(Some)
     }
 
+    /// Adds the stored state of a load. The catalog must be restored.
+    pub(in crate::meta) fn restore_load(&mut self, load: LoadId, stored: LoadState) {
+        let LoadState { view, filled_from, refreshed_for, .. } = stored;
+        let unstated = UnstatedKind { view, has_files: !stored.files.is_empty(), filled_from, refreshed_for };
+        let kind = stored.stated_kind.unwrap_or_else(|| self.infer_load_kind(unstated));
+        self.insert_load(load, LoadState { kind, ..stored });
+    }
+
     /// Adds the state of a new or restored load.
-    pub(in crate::meta) fn insert_load(&mut self, load: LoadId, state: LoadState) {
+    fn insert_load(&mut self, load: LoadId, state: LoadState) {
         self.loaded_files.extend(state.file_keys(load));
         self.history_loads.entry(state.history).or_default().add(load, &state);
         let sources = self.ledger.inputs_of_load(&state.record);
         for (source, file) in sources.into_iter().zip(&state.files) {
             self.ledger.set_file(source, file.map(|file| state.content_of(file)));
         }
-        if state.filled_from.is_some() {
+        if state.kind.is_copy() {
             self.fills.insert((state.history, load));
         }
         if state.is_of_source.is_none() {

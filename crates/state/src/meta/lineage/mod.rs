@@ -6,6 +6,7 @@ pub(super) mod gate;
 pub(super) mod imports;
 mod inputs;
 pub(super) mod load;
+mod load_kinds;
 mod read_rows;
 pub(super) mod row_index;
 pub(super) mod row_times;

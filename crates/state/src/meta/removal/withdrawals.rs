@@ -11,7 +11,7 @@ use crate::{
     Error, LoadId, Position, Result,
     catalog::watches::holds_rows_of,
     codec,
-    command::{Reply, WithdrawnRows},
+    command::{LoadKind, Reply, WithdrawalKind, WithdrawnRows},
     level::Level,
     meta::{LoadState, Meta, layout, ledger::ledger_state::erasable},
     scan::scan_kind,
@@ -37,6 +37,9 @@ pub struct Withdrawal {
     /// Its last record. `None` while it is planned.
     #[n(3)]
     pub record: Option<Hash>,
+    /// What has become of the rows. `None` while it is planned. Since level 20.
+    #[n(4)]
+    pub kind: Option<WithdrawalKind>,
 }
 
 /// The withdrawals of a store.
@@ -165,7 +168,7 @@ impl Meta {
             |other: &LoadState| name_of(other) == name_of(load) || holds_for(other) == name_of(load);
         let siblings = self.loads_of_commit(load.commit_time).filter(|(_, other)| is_sibling(other));
         let mut ids: BTreeSet<LoadId> = siblings.map(|(other, _)| other).collect();
-        if load.files.is_empty() {
+        if matches!(load.kind(), LoadKind::Refresh(_)) {
             // The record of further tombstones names that of their refresh.
             let users = self.loads_naming(load.record).into_iter();
             ids.extend(users.filter(|other| self.completed_refresh(*other) == Some(id)));
@@ -222,7 +225,7 @@ impl Meta {
             }
         }
         spans.retain(|_, spans| !spans.is_empty());
-        Ok(Withdrawal { at, rows: rows.clone(), spans, record: None })
+        Ok(Withdrawal { at, rows: rows.clone(), spans, record: None, kind: None })
     }
 
     fn pushed_view(&self, id: ViewId) -> Result<&ViewDefinition> {
@@ -282,10 +285,14 @@ impl Meta {
         at: Position,
         agent: Hash,
         rows: &WithdrawnRows,
+        kind: Option<WithdrawalKind>,
         note: Hash,
     ) -> Result<(Withdrawal, Vec<Record>)> {
         self.check_level(Level::WITHDRAWALS, "withdrawing rows")?;
-        let withdrawal = self.plan_withdrawal(rows, at.commit_time)?;
+        if kind.is_some() {
+            self.check_level(Level::V0_20, "stating the kind of a withdrawal")?;
+        }
+        let withdrawal = Withdrawal { kind, ..self.plan_withdrawal(rows, at.commit_time)? };
         let mut subjects = BTreeMap::new();
         match rows {
             WithdrawnRows::Load(id) => {
@@ -340,7 +347,7 @@ impl Meta {
         };
         let loads = further.iter().chain([first]).filter_map(|id| self.loads.get(id));
         let commits: BTreeSet<TimestampUs> =
-            loads.filter(|load| load.refreshed_for.is_none()).map(|load| load.commit_time).collect();
+            loads.filter(|load| load.kind().refreshed_for().is_none()).map(|load| load.commit_time).collect();
         match commits.len() == further.len() + 1 {
             true => Ok(()),
             false => Err(Error::Invalid(
@@ -365,7 +372,7 @@ impl Meta {
             WithdrawnRows::Load(id) => self.loads.get(&id),
             WithdrawnRows::Pushed { .. } | WithdrawnRows::Rewritten { .. } => None,
         };
-        let refresh = load.and_then(|load| Some((load.history, load.refreshed_for?)));
+        let refresh = load.and_then(|load| Some((load.history, load.kind().refreshed_for()?)));
         self.withdrawals.add(withdrawal);
         self.index_last_withdrawal(batch);
         if let Some((history, at)) = refresh {
