@@ -58,7 +58,7 @@ fn refreshed_times(meta: &Meta, view: &ViewDefinition, snapshot: TimestampUs) ->
     let withdrawn = meta.withdrawn(view.history).until(snapshot);
     let loads = meta.loads_of(view.history).map(|(_, load)| load);
     let counted = loads.filter(|load| load.commit_time <= snapshot && !withdrawn.has(load.commit_time));
-    let times: Option<BTreeSet<TimestampUs>> = counted.map(|load| load.refreshed_for).collect();
+    let times: Option<BTreeSet<TimestampUs>> = counted.map(|load| load.kind().refreshed_for()).collect();
 
     // Loads from before level 3 do not have their times.
     times.or_else(|| Some(meta.refreshes(view.history)?.times.clone())).unwrap_or_default()

@@ -35,9 +35,9 @@ impl Copies {
         let is_read = |history| views.iter().any(|view| view.history == history);
         let copies =
             meta.filling_loads().filter(|(_, load)| is_read(load.history)).filter_map(|(_, load)| {
-                let filled = load.filled_from?;
+                let filled = load.kind().copied_from()?;
                 let from = meta.catalog().view_by_id(filled.view)?;
-                let origin = match is_read(from.history) && !load.fills_values() {
+                let origin = match is_read(from.history) && !load.kind().fills_values() {
                     true => Origin::Copied,
                     false => Origin::Unknown(filled.up_to),
                 };

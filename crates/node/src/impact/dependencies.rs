@@ -330,7 +330,8 @@ impl Dependencies {
         let versions = versions.filter(|other| other.history == view.history && other.id != view.id);
         let mut edges: Vec<_> = versions.map(|other| (Dependency::SharesRows, other.id)).collect();
         let fills = self.fills.get_or_init(|| {
-            let fills = meta.filling_loads().filter_map(|(_, load)| Some((load.filled_from?.view, load)));
+            let fills =
+                meta.filling_loads().filter_map(|(_, load)| Some((load.kind().copied_from()?.view, load)));
             fills
                 .filter(|(_, load)| self.has_record(meta, &load.record))
                 .map(|(from, load)| (from, load.view))
@@ -546,7 +547,7 @@ pub fn load_of(meta: &Meta, record: Hash) -> Option<(LoadId, &LoadState)> {
 /// The commit time up to which a refresh or a fill has read.
 pub(super) fn read_up_to(meta: &Meta, id: LoadId, load: &LoadState) -> TimestampUs {
     let refreshed = meta.refresh_change(id).map(|(position, _)| position.up_to);
-    refreshed.or(load.filled_from.map(|from| from.up_to)).unwrap_or(load.commit_time)
+    refreshed.or(load.kind().copied_from().map(|from| from.up_to)).unwrap_or(load.commit_time)
 }
 
 /// What an edge of the ledger means. `None` if no data flows along it.

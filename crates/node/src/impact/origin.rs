@@ -195,8 +195,9 @@ fn earlier_readers(
     let catalog = meta.catalog();
     let loads = meta.loads().filter(|(id, load)| {
         let queried = catalog.view_by_id(load.view).into_iter().flat_map(ViewDefinition::inputs);
-        let mut read =
-            queried.chain(load.filled_from.map(|from| from.view)).filter_map(|view| catalog.view_by_id(view));
+        let mut read = queried
+            .chain(load.kind().copied_from().map(|from| from.view))
+            .filter_map(|view| catalog.view_by_id(view));
         let up_to = read_up_to(meta, *id, load);
         let missed = earliest.range(TimestampUs(up_to.0.saturating_add(1))..).next();
         // With few commits, each is known, and a refresh cannot have missed loads outside the event times that it read.
@@ -206,8 +207,10 @@ fn earlier_readers(
                 && meta.scanned_times(*id, input).is_some()
         };
         // A release is the same if more rows are held after it, and a fill that holds rows has not missed their release.
-        let (from, to) =
-            (load.filled_from.and_then(|from| catalog.view_by_id(from.view)), catalog.view_by_id(load.view));
+        let (from, to) = (
+            load.kind().copied_from().and_then(|from| catalog.view_by_id(from.view)),
+            catalog.view_by_id(load.view),
+        );
         let holds_for =
             |held: &ViewDefinition, view: &ViewDefinition| holds_rows_of(held) == Some(view.name.as_str());
         let moves_held_rows =
@@ -216,7 +219,7 @@ fn earlier_readers(
             && !moves_held_rows
             && meta.completed_refresh(*id).is_none()
             && up_to < before
-            && load.refreshed_for.is_none_or(|at| missed.is_some_and(|(_, event)| *event <= at))
+            && load.kind().refreshed_for().is_none_or(|at| missed.is_some_and(|(_, event)| *event <= at))
             && read.any(|view| histories.contains(&view.recorded_history()) && !is_outside(view.history))
     });
     let runs = histories.iter().flat_map(|history| dependencies.naming(meta, *history));

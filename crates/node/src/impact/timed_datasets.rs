@@ -48,7 +48,7 @@ impl Departure<'_> {
     fn keeps_its_times(&self, meta: &Meta) -> bool {
         *self.part == Part::OwnRows
             || (self.depth == 0 && matches!(self.origin, Origin::Records(_)))
-            || load_of(meta, self.near.id).is_some_and(|(_, load)| load.refreshed_for.is_some())
+            || load_of(meta, self.near.id).is_some_and(|(_, load)| load.kind().refreshed_for().is_some())
     }
 }
 

@@ -131,9 +131,9 @@ fn withdrawn_times(
     let copied: BTreeSet<LoadId> = loads().filter_map(|(id, _)| meta.copied_refresh(id)).collect();
     loads()
         .filter(|(id, _)| !copied.contains(id) && meta.completed_refresh(*id).is_none())
-        .filter(|(_, load)| load.refreshed_for.is_none_or(|at| at >= since))
+        .filter(|(_, load)| load.kind().refreshed_for().is_none_or(|at| at >= since))
         .filter(|(id, load)| Some(*id) == withdrawing || meta.withdrawn_at(load).is_some())
-        .map(|(_, load)| load.refreshed_for)
+        .map(|(_, load)| load.kind().refreshed_for())
         .collect()
 }
 

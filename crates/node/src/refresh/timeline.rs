@@ -62,7 +62,7 @@ impl Timeline {
         let mut refreshed_until = BTreeMap::new();
         let meta = replica.meta();
         for (load, state) in meta.loads_of(view.history) {
-            let until = refreshed_until.entry(state.refreshed_for).or_insert(TimestampUs::MIN);
+            let until = refreshed_until.entry(state.kind().refreshed_for()).or_insert(TimestampUs::MIN);
             let is_repeated = *until > state.commit_time;
             *until = meta.withdrawn_at(state).unwrap_or(TimestampUs::MAX).max(*until);
             if state.commit_time > snapshot.at() || withdrawn.has(state.commit_time) {
@@ -74,7 +74,7 @@ impl Timeline {
                 Some((position, RefreshChange::Copy { created, .. })) => (position, Some(created)),
                 Some(_) => continue,
                 None => {
-                    undescribed.insert(commit_time, (load, state.refreshed_for, is_repeated));
+                    undescribed.insert(commit_time, (load, state.kind().refreshed_for(), is_repeated));
                     continue;
                 }
             };

@@ -49,7 +49,7 @@ fn held_view_of_counted(meta: &Meta, project: &Name, view: &Name) -> Option<View
 /// When held rows were released into a version, if that was its last fill.
 pub fn last_release(meta: &Meta, newest: &ViewDefinition) -> Option<TimestampUs> {
     let load = meta.load(meta.last_fill(newest.history)?)?;
-    let from = meta.catalog().view_by_id(load.filled_from?.view)?;
+    let from = meta.catalog().view_by_id(load.kind().copied_from()?.view)?;
     (from.name != newest.name).then(|| meta.clock_corrections().time_of(load.commit_time))
 }
 

@@ -56,8 +56,7 @@ use lineate_segment::{
     versions::RowOrder,
 };
 use lineate_state::{
-    catalog::watches::holds_rows_of,
-    command::{CopiedRows, FilledFrom},
+    command::{CopiedRows, FilledFrom, LoadKind},
     meta::Meta,
 };
 use lineate_storage::blob::Lease;
@@ -671,10 +670,10 @@ impl Copies {
     fn of(meta: &Meta, history: HistoryId) -> Self {
         let loads = meta.filling_loads_of(history);
         let copied = loads.filter_map(|(_, load)| {
-            let FilledFrom { view, up_to } = load.filled_from?;
+            let FilledFrom { view, up_to } = load.kind().copied_from()?;
             // Rows that got new values in their own history were written then.
             let from = meta.catalog().view_by_id(view).filter(|from| from.history != history)?;
-            let is_release = holds_rows_of(from) == Some(meta.catalog().view_by_id(load.view)?.name.as_str());
+            let is_release = matches!(load.kind(), LoadKind::Release(_));
             Some((load.commit_time, Copied { history: from.history, up_to, is_release }))
         });
         Self(copied.collect())

@@ -41,7 +41,8 @@ pub(super) fn loaded_without_features(
             .loads_with_hashes(&found)
             .into_iter()
             .filter(|load| load.history == view.history && !is_narrow(load));
-        let complete = complete.filter(|load| meta.withdrawn_at(load).is_none() && !load.fills_values());
+        let complete =
+            complete.filter(|load| meta.withdrawn_at(load).is_none() && !load.kind().fills_values());
         for file in complete.flat_map(|load| load.files.iter().flatten()) {
             found.remove(file);
         }
@@ -82,7 +83,7 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
         .filter(|load| load.history == view.history && has_some(load));
     // Rows of an earlier version can have come with their files.
     let fills =
-        meta.filling_loads_of(view.history).map(|(_, load)| load).filter(|load| load.files.is_empty());
+        meta.filling_loads_of(view.history).map(|(_, load)| load).filter(|load| !load.kind().names_files());
     let last_loaded = loads.chain(fills).map(|load| load.commit_time).max();
     let notice =
         |kind, message| Notice { kind, file: String::new(), column: String::new(), message, rows: 0 };
@@ -133,7 +134,7 @@ pub(super) fn has_rows_after(replica: &Replica, history: HistoryId, files: &BTre
     let last_written = last_commit(replica, history);
     let meta = replica.meta();
     let last = meta.loads_of(history).rfind(|(_, load)| meta.withdrawn_at(load).is_none());
-    let last = last.filter(|(_, load)| Some(load.commit_time) >= last_written && !load.fills_values());
+    let last = last.filter(|(_, load)| Some(load.commit_time) >= last_written && !load.kind().fills_values());
     let current: BTreeSet<Hash> =
         last.into_iter().flat_map(|(_, load)| load.files.iter().flatten().copied()).collect();
     let mut loads =

@@ -6,12 +6,15 @@ use std::{
 };
 
 use lineate_ledger::Record;
-use lineate_state::meta::LoadState;
+use lineate_state::{
+    command::{WithdrawalKind, WithdrawnRows},
+    meta::{LoadState, Withdrawal},
+};
 use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
 
 use crate::{Error, Result, blobs::OpenedText, replica::Replica};
 
-/// The note of a file's withdrawal begins with this. Nothing else tells it from a replacement.
+/// The note of a file's withdrawal begins with this, and then with the record of the file.
 pub const FILE_WITHDRAWAL_NOTE: &str = "for its file ";
 /// The note of a rewrite that only removes rows begins with this.
 const REMOVAL_NOTE: &str = "earlier rows were rewritten by the remaining rows of ";
@@ -48,7 +51,7 @@ impl KnownTimeGaps {
             let hidden = replica.meta().withdrawn(view.recorded_history());
             for span in hidden.spans().iter().filter(|span| is_wanted(span.at) && !withdrawn.has(span.first))
             {
-                if keeps_remaining_rows(replica, span.at)? {
+                if withdrawal_kind_at(replica, span.at, false)? == Some(WithdrawalKind::Removal) {
                     self.0.push((view.to_string(), clock.time_of(span.first)..clock.time_of(span.at)));
                 }
             }
@@ -80,19 +83,6 @@ impl KnownTimeGaps {
     }
 }
 
-/// Whether the rewrite at a commit time may be that of a load of differences, and not that of a replay. Blocks.
-fn keeps_remaining_rows(replica: &Replica, at: TimestampUs) -> Result<bool> {
-    let id = replica.meta().withdrawals().iter().rfind(|one| one.at == at).and_then(|one| one.record);
-    let Some(id) = id else { return Ok(false) };
-    let record = replica.meta().ledger().record(&id)?;
-    let Some(Record::Assertion(assertion)) = record else { return Ok(false) };
-    let Some(note) = assertion.value else { return Ok(false) };
-    Ok(match replica.open_text(note)? {
-        OpenedText::Text(text) => text.starts_with(REMOVAL_NOTE.as_bytes()),
-        OpenedText::Erased => true,
-    })
-}
-
 /// If one file of a load was withdrawn, returns the load with the rows of the others. Blocks.
 ///
 /// # Errors
@@ -105,23 +95,15 @@ pub fn kept_load(replica: &Replica, load: &LoadState) -> Result<Option<LoadState
     let had: BTreeSet<Option<Hash>> = load.files.iter().copied().collect();
     let has_new_file =
         !had.contains(&None) && next.files.iter().any(|file| file.is_some() && !had.contains(file));
-    if has_new_file || next.files.is_empty() || next.filled_from.is_some() {
+    if has_new_file || !next.kind().has_rows_of_files() {
         return Ok(None);
     }
-    let withdrawal = meta.withdrawals().iter().rfind(|one| one.at == next.commit_time);
-    let Some(id) = withdrawal.and_then(|one| one.record) else { return Ok(None) };
-    let Some(Record::Assertion(assertion)) = meta.ledger().record(&id)? else { return Ok(None) };
-    let Some(note) = assertion.value else { return Ok(None) };
+    let has_fewer_files = next.files.len() < load.files.len()
+        && next.files.iter().all(|file| file.is_some() && had.contains(file));
     let kept = next.clone();
     drop(meta);
-    let is_of_file = match replica.open_text(note)? {
-        OpenedText::Text(text) => text.starts_with(FILE_WITHDRAWAL_NOTE.as_bytes()),
-        OpenedText::Erased => {
-            kept.files.len() < load.files.len()
-                && kept.files.iter().all(|file| file.is_some() && had.contains(file))
-        }
-    };
-    Ok(is_of_file.then_some(kept))
+    let kind = withdrawal_kind_at(replica, kept.commit_time, has_fewer_files)?;
+    Ok((kind == Some(WithdrawalKind::File)).then_some(kept))
 }
 
 /// Maps the commit time of each wanted [`kept_load`] of a view to the one that its rows had first. It is empty if the view has a created
@@ -150,4 +132,42 @@ pub fn first_commits(
         }
     }
     Ok(commits)
+}
+
+/// The kind of the withdrawal at a commit time, if there is one. Blocks.
+///
+/// A withdrawal from before level 20 does not state it, so its note must tell. If the note was erased, `has_fewer_files` decides: whether
+/// the replacement has only some of the files of the withdrawn load.
+fn withdrawal_kind_at(
+    replica: &Replica,
+    at: TimestampUs,
+    has_fewer_files: bool,
+) -> Result<Option<WithdrawalKind>> {
+    let meta = replica.meta();
+    let (id, is_rewrite) = match meta.withdrawals().iter().rfind(|one| one.at == at) {
+        Some(Withdrawal { kind: Some(kind), .. }) => return Ok(Some(*kind)),
+        Some(Withdrawal { record: Some(id), rows, .. }) => {
+            (*id, matches!(rows, WithdrawnRows::Rewritten { .. }))
+        }
+        _ => return Ok(None),
+    };
+    let Some(Record::Assertion(assertion)) = meta.ledger().record(&id)? else { return Ok(None) };
+    let Some(note) = assertion.value else { return Ok(None) };
+    drop(meta);
+
+    // The note of a replacement is the caller's own reason, which can begin with the same words. But it does not go on with a record.
+    let names_file = |text: &[u8]| {
+        let rest = str::from_utf8(text).ok().and_then(|text| text.strip_prefix(FILE_WITHDRAWAL_NOTE));
+        rest.and_then(|rest| rest.split(": ").next()).is_some_and(|record| record.parse::<Hash>().is_ok())
+    };
+    Ok(Some(match (is_rewrite, replica.open_text(note)?) {
+        (true, OpenedText::Text(text)) if !text.starts_with(REMOVAL_NOTE.as_bytes()) => {
+            WithdrawalKind::Replay
+        }
+        // Without its note, a rewrite may be a removal. Mode `known` then refuses, instead of missing rows.
+        (true, _) => WithdrawalKind::Removal,
+        (false, OpenedText::Text(text)) if names_file(&text) => WithdrawalKind::File,
+        (false, OpenedText::Erased) if has_fewer_files => WithdrawalKind::File,
+        (false, _) => WithdrawalKind::Whole,
+    }))
 }

@@ -294,7 +294,7 @@ impl Search<'_> {
         // One pass serves all logs, and only picks their fills while it has the lock.
         let mut fills = Vec::new();
         for (_, load) in node.meta().read().loads() {
-            if let Some(from) = load.filled_from
+            if let Some(from) = load.kind().copied_from()
                 && let Some(log) = logs.get(&load.history)
             {
                 fills.push((*log, from.view, load.commit_time));

@@ -72,15 +72,18 @@ impl WithdrawalMarks {
         let counts = |load: &LoadState| {
             is_known(load.commit_time)
                 && !meta.withdrawn_at(load).is_some_and(is_known)
-                && load.refreshed_for.is_none_or(|time| time <= at)
+                && load.kind().refreshed_for().is_none_or(|time| time <= at)
         };
         let loads: Vec<_> = meta
             .loads_of(view.recorded_history())
             .filter(|(id, load)| counts(load) && meta.completed_refresh(*id).is_none())
             .collect();
         // A refresh replaces all that are before it.
-        let newest =
-            loads.iter().filter_map(|(id, load)| Some((load.refreshed_for?, *id))).max().map(|(_, id)| id);
+        let newest = loads
+            .iter()
+            .filter_map(|(id, load)| Some((load.kind().refreshed_for()?, *id)))
+            .max()
+            .map(|(_, id)| id);
         let answering = loads.iter().rev().filter(|(id, _)| newest.is_none_or(|newest| newest == *id));
         answering.filter(|(_, load)| !self.is_withdrawn(&load.record)).find_map(|(id, load)| {
             Some(format!(

@@ -260,7 +260,7 @@ impl Listing {
     /// The times at which fills copied rows into a log.
     fn fills(&self, log: &OpenLog) -> BTreeSet<TimestampUs> {
         let meta = self.app.node().meta().read();
-        let fills = meta.loads_of(log.view.history).filter(|(_, load)| load.filled_from.is_some());
+        let fills = meta.loads_of(log.view.history).filter(|(_, load)| load.kind().is_copy());
         fills.map(|(_, load)| meta.clock_corrections().time_of(load.commit_time)).collect()
     }
 

@@ -29,7 +29,7 @@ pub(super) fn headers_kept_since(meta: &Meta) -> Option<TimestampUs> {
     // Loads and seals have a first event time from level 16 on. An upgrade also gives one to earlier refreshes.
     let timed = meta.records_by_history(|history, record| {
         meta.event_times_of(history, record).min > TimestampUs::MIN
-            && meta.load_of_record(record).is_none_or(|(_, load)| load.refreshed_for.is_none())
+            && meta.load_of_record(record).is_none_or(|(_, load)| load.kind().refreshed_for().is_none())
     });
     let records = sources.map(|defined| defined.record).chain(timed.into_values().flatten());
     let first =

@@ -212,7 +212,7 @@ impl Meta {
         let keys = self.loaded_files.range((*file, history, LoadId(0))..=(*file, history, LoadId(u64::MAX)));
         let mut loads = keys.filter_map(|(.., id)| self.load_with_id(*id));
         if let Some((id, _)) =
-            loads.find(|(_, load)| !load.fills_values() && is_early(load) && load.is_known_by(*file))
+            loads.find(|(_, load)| !load.kind().fills_values() && is_early(load) && load.is_known_by(*file))
         {
             return Some(id);
         }
@@ -227,7 +227,7 @@ impl Meta {
     pub fn last_value_fill(&self, history: HistoryId) -> Option<&LoadState> {
         let fills = self.fills.range((history, LoadId(0))..=(history, LoadId(u64::MAX)));
         let mut loads = fills.rev().filter_map(|(_, id)| self.loads.get(id));
-        loads.find(|load| load.fills_values() && self.withdrawn_at(load).is_none())
+        loads.find(|load| load.kind().fills_values() && self.withdrawn_at(load).is_none())
     }
 
     /// The last fill or release into a history.
@@ -247,7 +247,7 @@ impl Meta {
         let fills = self.fills.range((history, LoadId(0))..).take_while(move |(of, _)| *of == history);
         fills.filter_map(move |(_, id)| {
             let load = self.loads.get(id)?;
-            Some((load, load.filled_from?))
+            Some((load, load.kind().copied_from()?))
         })
     }
 

@@ -66,11 +66,13 @@ impl Meta {
     ) -> Option<TimestampUs> {
         let times = &self.refreshes(history)?.times;
         let unseen: BTreeSet<TimestampUs> =
-            self.loads_after(history, up_to).filter_map(|(_, load)| load.refreshed_for).collect();
+            self.loads_after(history, up_to).filter_map(|(_, load)| load.kind().refreshed_for()).collect();
         let last = times.range(..=at).copied().rfind(|time| !unseen.contains(time))?;
         // A refresh from before level 7 can lack tombstones.
         let mut undescribed = self.undescribed_refreshes(history);
-        undescribed.all(|(_, load)| load.refreshed_for.is_some_and(|time| time < last)).then_some(last)
+        undescribed
+            .all(|(_, load)| load.kind().refreshed_for().is_some_and(|time| time < last))
+            .then_some(last)
     }
 
     /// Checks that a view has the expected position. Returns its history.
@@ -135,7 +137,7 @@ impl Meta {
     ) {
         let are_all_withdrawn = self
             .loads_of(history)
-            .filter(|(_, load)| load.refreshed_for.is_none_or(|time| time == at))
+            .filter(|(_, load)| load.kind().refreshed_for().is_none_or(|time| time == at))
             .all(|(_, load)| self.withdrawn_at(load).is_some());
         if are_all_withdrawn && let Some(refreshes) = self.refreshes.get_mut(&history) {
             refreshes.times.remove(&at);

@@ -23,6 +23,7 @@ use lineate_node::{
 };
 use lineate_state::{
     catalog::watches::holds_rows_of,
+    command::LoadKind,
     meta::{DatasetReach, DatasetState, Meta, Withdrawal},
 };
 use lineate_types::{
@@ -263,7 +264,11 @@ impl Search {
         };
         let fills = meta.loads().map(|(_, load)| load).filter(|load| {
             load.commit_time > after
-                && load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view)).is_some_and(is_held)
+                && load
+                    .kind()
+                    .copied_from()
+                    .and_then(|from| meta.catalog().view_by_id(from.view))
+                    .is_some_and(is_held)
         });
         fills.map(|load| load.record).collect()
     }
@@ -317,16 +322,14 @@ impl Search {
             let Some(view) = meta.catalog().view_by_id(load.view) else { continue };
             let is_compared =
                 is_corrected(view, &self.corrections) && load.commit_time <= self.corrections.up_to;
-            let source = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
-            let is_empty_release =
-                load.rows == 0 && source.and_then(holds_rows_of) == Some(view.name.as_str());
+            let is_empty_release = load.rows == 0 && matches!(load.kind(), LoadKind::Release(_));
             let counts = meta.withdrawn_at(load).is_none()
                 && meta.completed_refresh(id).is_none()
                 && !is_empty_release;
             if counts && !is_compared && load.commit_time > after && seen.insert(load.record) {
                 let empty = || RowsOfView { view: view.clone(), arrivals: Arrivals::default() };
                 let rows = found.entry(load.history).or_insert_with(empty);
-                rows.arrivals.add(load.commit_time, load.refreshed_for.unwrap_or(TimestampUs::MIN));
+                rows.arrivals.add(load.commit_time, load.kind().refreshed_for().unwrap_or(TimestampUs::MIN));
             }
         }
         for RowsOfView { view, arrivals } in found.values() {
@@ -348,7 +351,7 @@ impl Search {
                 let loads =
                     meta.loads().map(|(_, load)| load).filter(|load| load.history == target.view.history);
                 let fills = loads.filter(|load| {
-                    let source = load.filled_from.and_then(|from| catalog.view_by_id(from.view));
+                    let source = load.kind().copied_from().and_then(|from| catalog.view_by_id(from.view));
                     source.is_some_and(|source| source.history == view.history)
                 });
                 if let Some(filled_at) = fills.map(|load| load.commit_time).max() {

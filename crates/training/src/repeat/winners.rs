@@ -90,8 +90,10 @@ impl Refreshes {
                 _ => None,
             };
             // Refreshes of level 2 do not say their time.
-            let event_time =
-                load.refreshed_for.unwrap_or_else(|| meta.clock_corrections().time_of(load.commit_time));
+            let event_time = load
+                .kind()
+                .refreshed_for()
+                .unwrap_or_else(|| meta.clock_corrections().time_of(load.commit_time));
             ranks.push(Rank { event_time, created_time, commit_time: load.commit_time, ordinal: 0 });
         }
         ranks.sort_unstable();

@@ -59,7 +59,7 @@ impl RecordedLoad {
     pub(super) fn read(replica: &Replica, id: LoadId) -> Result<Self> {
         let state = replica.meta().load(id).cloned();
         let state = state.ok_or_else(|| Error::NotFound(format!("there is no load:l{}", id.0)))?;
-        if state.files.is_empty() || state.filled_from.is_some() {
+        if !state.kind().has_rows_of_files() {
             return Err(refusal(&format!(
                 "load:l{} is a refresh, a fill or a replay, whose rows belong to no single file; withdraw the whole load",
                 id.0

@@ -127,7 +127,7 @@ impl EarlyCorrections<'_> {
             let is_copy = || {
                 let (meta, history) = (self.reader.replica.meta(), self.reader.versions.from.history);
                 let load = meta.loads_between(history, row.commit_time, row.commit_time).next();
-                load.is_some_and(|(_, load)| load.filled_from.is_some())
+                load.is_some_and(|(_, load)| load.kind().is_copy())
             };
             dater.looks_dated(created, created)
                 && !dater.is_delay(row.event_time, created)

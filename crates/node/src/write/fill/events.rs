@@ -41,7 +41,7 @@ pub(crate) fn event_origins(meta: &Meta, to: &ViewDefinition) -> Origins {
         return origins;
     }
     let fills: Vec<_> =
-        meta.filling_loads().filter_map(|(_, load)| Some((load, load.filled_from?))).collect();
+        meta.filling_loads().filter_map(|(_, load)| Some((load, load.kind().copied_from()?))).collect();
     // A fill only passes on what earlier ones have brought.
     for (load, filled) in fills.into_iter().rev() {
         let Some(from) = meta.catalog().view_by_id(filled.view) else { continue };

@@ -363,7 +363,7 @@ impl Amendments {
         for (id, load) in
             meta.loads_after(history, times.start).take_while(|(_, load)| load.commit_time < times.end)
         {
-            let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+            let from = load.kind().copied_from().and_then(|from| meta.catalog().view_by_id(from.view));
             let Some(held) = from.filter(|view| holds_rows_of(view).is_some()) else { continue };
             let tombstones = meta.load_committed_at(held.history, load.commit_time);
             if tombstones.is_some_and(|(_, tombstones)| tombstones.rows > load.rows) {
@@ -436,7 +436,7 @@ impl Amendments {
         for (id, load) in meta.loads_between(replacement.history, place, replacement.commit_time) {
             let commit = load.commit_time;
             let repeated = load.files.iter().flatten().filter(|file| files.contains(*file)).count();
-            if repeated == 0 || load.filled_from.is_some() || amendment.covers(commit, commit) {
+            if repeated == 0 || load.kind().is_copy() || amendment.covers(commit, commit) {
                 continue;
             }
             self.outdated.insert(load.record);
@@ -479,7 +479,7 @@ impl Amendments {
                 }
                 self.computed.insert(*history);
                 // Unless a fill came between a load and its replacement, each would only have copied fewer rows.
-                if load.filled_from.is_none() || has_missed_replacement {
+                if !load.kind().is_copy() || has_missed_replacement {
                     let end = withdrawn.at(commit).map_or(TimestampUs::MAX, |at| clock.time_of(at));
                     let period = self.uncertain.entry(*history).or_insert(clock.time_of(commit)..end);
                     period.end = period.end.max(end);
@@ -517,7 +517,7 @@ fn replays(meta: &Meta) -> BTreeSet<TimestampUs> {
 /// The records of the fills between `place` and a replacement that would have copied its rows.
 fn fills_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -> Vec<Hash> {
     let has_missed = |load: &LoadState| {
-        let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+        let from = load.kind().copied_from().and_then(|from| meta.catalog().view_by_id(from.view));
         from.is_some_and(|view| view.history == replacement.history && holds_rows_of(view).is_none())
             && (place..replacement.commit_time).contains(&load.commit_time)
     };
@@ -527,7 +527,7 @@ fn fills_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -
 /// The records of the releases between `place` and a replacement. They would have left out the held rows that it corrects.
 fn releases_that_missed(meta: &Meta, replacement: &LoadState, place: TimestampUs) -> Vec<Hash> {
     let is_release = |load: &LoadState| {
-        let from = load.filled_from.and_then(|from| meta.catalog().view_by_id(from.view));
+        let from = load.kind().copied_from().and_then(|from| meta.catalog().view_by_id(from.view));
         from.is_some_and(|view| holds_rows_of(view).is_some())
     };
     meta.loads_after(replacement.history, place)

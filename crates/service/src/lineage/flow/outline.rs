@@ -65,7 +65,8 @@ fn outline_nodes(meta: &Meta, view: &ViewDefinition) -> Option<Vec<FlowNode>> {
 
 /// Pairs of a view version, and one that is computed or was filled from it.
 fn links_between_views(meta: &Meta) -> BTreeSet<(ViewId, ViewId)> {
-    let fills = meta.filling_loads().filter_map(|(_, load)| Some((load.filled_from?.view, load.view)));
+    let fills =
+        meta.filling_loads().filter_map(|(_, load)| Some((load.kind().copied_from()?.view, load.view)));
     let mut links: BTreeSet<(ViewId, ViewId)> = fills.collect();
     for view in meta.catalog().views() {
         links.extend(view.inputs().into_iter().map(|input| (input, view.id)));
@@ -110,7 +111,7 @@ fn files_node(meta: &Meta, history: HistoryId) -> Option<FlowNode> {
     let inputs = graph.edges(meta.load(totals.last_load?)?.record, Direction::Up, At::Newest);
     let file =
         inputs.filter_map(|edge| graph.node(edge.target)).find(|node| node.kind == Some(Kind::Source))?;
-    let is_withdrawn = withdrawn_loads(meta, history).iter().any(|load| !load.files.is_empty());
+    let is_withdrawn = withdrawn_loads(meta, history).iter().any(|load| load.kind().names_files());
     let which = if totals.files == 1 { "it" } else { "one of them" };
     let withdrawal = is_withdrawn.then(|| format!("a load of {which} was withdrawn"));
     Some(FlowNode { count: totals.files, rows: Some(totals.rows), withdrawal, ..single_node(file, -1) })

@@ -54,7 +54,7 @@ pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) ->
         if meta.withdrawn_at(load).is_some() {
             continue;
         }
-        if load.refreshed_for.is_some() {
+        if load.kind().refreshed_for().is_some() {
             return Err(refusal(
                 &view,
                 "has refreshes in an earlier version",

@@ -18,7 +18,7 @@ use lineate_proto::v1::{
 use lineate_state::{
     LoadId,
     catalog::watches::holds_rows_of,
-    command::WithdrawnRows,
+    command::{LoadKind, WithdrawnRows},
     meta::{LoadState, Meta, Withdrawal},
 };
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition};
@@ -283,20 +283,26 @@ fn computed(
     let versions = meta.catalog().views().filter(|view| view.history == load.history);
     let view = versions.max_by_key(|view| view.version).filter(|view| holds_rows_of(view).is_none())?;
     let title = format!("load:{}/l{}", view.project, id.0);
-    if load.refreshed_for.is_some_and(|at| needs_replacement(meta, view, id, at, removed)) {
+    if load.kind().refreshed_for().is_some_and(|at| needs_replacement(meta, view, id, at, removed)) {
         let command = format!("lineate refresh {}/{} --outdated", view.project, view.name);
         return Some(ComputedLoad { command, load: title, view: view.to_string() });
     }
-    let again = match (load.refreshed_for, load.filled_from.filter(|_| !load.fills_values())) {
-        (Some(at), _) if is_repetition => {
+    let again = match load.kind() {
+        LoadKind::Refresh(Some(at)) if is_repetition => {
             format!(" && lineate refresh {}/{view} --at {at} --again", view.project)
         }
-        (Some(at), _) => format!(" && lineate refresh {}/{view} --at {at}", view.project),
-        (None, Some(from)) => match meta.catalog().view_by_id(from.view) {
-            Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
-            None => String::new(),
-        },
-        (None, None) => String::new(),
+        LoadKind::Refresh(Some(at)) => format!(" && lineate refresh {}/{view} --at {at}", view.project),
+        LoadKind::Fill(from) | LoadKind::Release(from) | LoadKind::ReleaseDeletions(from) => {
+            match meta.catalog().view_by_id(from.view) {
+                Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
+                None => String::new(),
+            }
+        }
+        LoadKind::Files
+        | LoadKind::Remainder
+        | LoadKind::Values(_)
+        | LoadKind::Replay(_)
+        | LoadKind::Refresh(None) => String::new(),
     };
     Some(ComputedLoad {
         command: format!("lineate withdraw {title}{again}"),
@@ -337,7 +343,7 @@ fn repetitions(meta: &Meta) -> BTreeSet<LoadId> {
         .loads()
         .filter(|(id, load)| meta.completed_refresh(*id).is_none() && meta.withdrawn_at(load).is_none())
     {
-        if let Some(at) = load.refreshed_for {
+        if let Some(at) = load.kind().refreshed_for() {
             of_times.entry((load.history, at)).or_default().push(id);
         }
     }
@@ -411,7 +417,7 @@ fn unfilled_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
 
 /// Says that a fill of values may have copied withdrawn rows within their view.
 fn copied_rows(meta: &Meta, id: LoadId, load: &LoadState) -> Option<Notice> {
-    let view = meta.catalog().view_by_id(load.view).filter(|_| load.fills_values())?;
+    let view = meta.catalog().view_by_id(load.view).filter(|_| load.kind().fills_values())?;
     let has_source = meta.catalog().source(&view.project, &view.name).is_some();
     let of_replay = if has_source { ", or `lineate source replay` if it was a replay" } else { "" };
     let message = format!(

@@ -39,7 +39,7 @@ impl OwnRows {
         }
         let meta = replica.meta();
         for history in histories {
-            for (_, load) in meta.loads_of(history).filter(|(_, load)| load.filled_from.is_none()) {
+            for (_, load) in meta.loads_of(history).filter(|(_, load)| !load.kind().is_copy()) {
                 let is_of_format_2 = Some(load.commit_time) <= meta.ledger().upgraded_until();
                 let first_ordinal =
                     if is_of_format_2 { LedgerState::FIRST_LOADED_ORDINAL.cast_unsigned() } else { 0 };

@@ -291,9 +291,9 @@ fn note_fills(replica: &Replica, view: &ViewDefinition, rules: &mut HistoryRules
     // Each history is added at most once.
     while let Some(history) = waiting.pop() {
         for (_, load) in meta.loads_of(history) {
-            let Some(from) = load.filled_from else { continue };
+            let Some(from) = load.kind().copied_from() else { continue };
             rules.fills.insert(load.commit_time.0);
-            if hiding.contains(&load.commit_time) || load.fills_values() {
+            if hiding.contains(&load.commit_time) || load.kind().fills_values() {
                 rules.rewrites.insert(load.commit_time.0);
             } else if let Some(origin) = meta.catalog().view_by_id(from.view)
                 && seen.insert(origin.history)

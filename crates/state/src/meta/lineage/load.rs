@@ -47,10 +47,10 @@ pub struct LoadState {
     pub segment_bytes: u64,
     /// The rows that it has copied, unless it states its kind.
     #[n(8)]
-    pub filled_from: Option<FilledFrom>,
+    filled_from: Option<FilledFrom>,
     /// The time for which it has refreshed a derived view, unless it states its kind. Since level 3.
     #[n(9)]
-    pub refreshed_for: Option<TimestampUs>,
+    refreshed_for: Option<TimestampUs>,
     /// The BLAKE3 hash of each of `files` that is an identity. `None` if there is none. Since level 4.
     #[n(10)]
     pub contents: Option<BTreeMap<Hash, Hash>>,
@@ -107,11 +107,6 @@ impl LoadState {
     /// The BLAKE3 hash of the bytes of one of its `files`.
     pub fn content_of(&self, file: Hash) -> Hash {
         self.contents.as_ref().and_then(|contents| contents.get(&file)).copied().unwrap_or(file)
-    }
-
-    /// Whether it has set values from files in copies of its view's own rows. It does not have the rows of these files.
-    pub fn fills_values(&self) -> bool {
-        self.filled_from.is_some() && !self.files.is_empty()
     }
 }
 

@@ -79,7 +79,7 @@ impl Meta {
         let Some(load) = self.loads.get(&id) else { return Ok(()) };
         // An empty refresh says that no key has a value at its time. Any other empty load counts from its commit.
         let own_time =
-            load.refreshed_for.unwrap_or_else(|| self.clock_corrections().time_of(load.commit_time));
+            load.kind().refreshed_for().unwrap_or_else(|| self.clock_corrections().time_of(load.commit_time));
         let of_rows = segments.iter().map(|segment| segment.event_times).reduce(hull);
         let event_times = of_rows.unwrap_or(TimeRange { min: own_time, max: own_time });
         let history = load.history;
@@ -195,7 +195,7 @@ impl Meta {
         for (id, load) in &self.loads {
             let mut rows = self.untimed_load(load)?;
             // Before level 7, a refresh could also have tombstones for later times.
-            if let Some(at) = load.refreshed_for
+            if let Some(at) = load.kind().refreshed_for()
                 && (load.rows == 0 || self.refresh_change(*id).is_some())
             {
                 rows = IndexedRows { event_times: TimeRange { min: at, max: at }, is_untimed: false, ..rows };

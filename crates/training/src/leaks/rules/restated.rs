@@ -288,7 +288,7 @@ fn added_at(meta: &Meta, view: &ReadView<'_>, column: &Feature) -> TimestampUs {
 fn is_asked_for(meta: &Meta, view: &ReadView<'_>, commit_time: TimestampUs) -> bool {
     let is_replacement = view.visibility.withdrawals.spans().iter().any(|span| span.at == commit_time);
     let is_named = match meta.load_committed_at(view.stored.history, commit_time) {
-        Some((_, load)) => load.restates.is_some() || load.filled_from.is_some(),
+        Some((_, load)) => load.restates.is_some() || load.kind().is_copy(),
         // A push keeps the past unless it is told otherwise, if the view has a created time for that.
         None => view.stored.created_time.is_some(),
     };

@@ -383,7 +383,7 @@ impl<'a> Dater<'a> {
         let meta = self.replica.meta();
         let load = meta.loads_between(self.view.history, rank.commit_time, rank.commit_time).next();
         let is_marked = match load {
-            Some((_, load)) if load.filled_from.is_some() => true,
+            Some((_, load)) if load.kind().is_copy() => true,
             Some(_) if first_write.is_some_and(|(commit_time, _)| commit_time == rank.commit_time) => false,
             _ => self.believes_mark(created, clock.time_of(rank.commit_time)),
         };

@@ -178,7 +178,7 @@ impl RepairSearch<'_> {
             return None;
         }
         let (id, load) = self.replacement_at(&meta, at)?;
-        let is_of_files = load.filled_from.is_none() && !self.replays.contains(&at);
+        let is_of_files = !load.kind().is_copy() && !self.replays.contains(&at);
         if is_of_files && matches!(stated, StatedLoad::Whole(_)) {
             return Some((id, load.clone()));
         }

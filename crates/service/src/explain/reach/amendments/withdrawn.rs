@@ -46,7 +46,7 @@ pub(super) fn with_other_withdrawals(
             meta.withdrawn(load.history).at(commit).is_some_and(|at| recall.replays.contains(&at));
         if histories.contains(&load.history)
             && recall.can_hide(load)
-            && load.filled_from.is_none()
+            && !load.kind().is_copy()
             && !is_rewritten
         {
             wider.add_load(load.record, Cause::Withdrawn);
