@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use lineate_proto::{status, v1::ErrorDetail};
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, limits};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, limits};
 use tonic::TimeoutExpired;
 
 /// A request failed.
@@ -174,6 +174,15 @@ impl HasKind for Error {
             Self::Refused(detail) => status::reason(detail),
             Self::TimedOut { .. } => Some(ErrorCode::TimedOut.into()),
             _ => None,
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Refused(detail) => {
+                lineate_proto::phrase(&detail.message, &detail.actions).actions().to_vec()
+            }
+            _ => Vec::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The errors of replication, and what the caller does about them.
 
-use lineate_types::{ErrorKind, GroupId, HasKind};
+use lineate_types::{ErrorCode, ErrorKind, ErrorReason, GroupId, HasKind};
 
 use crate::{
     BoxError, ClockFault,
@@ -178,6 +178,10 @@ impl HasKind for Error {
             Self::Log(error) => error.kind(),
             Self::StateMachine(_) | Self::Raft(_) => ErrorKind::Internal,
         }
+    }
+
+    fn reason(&self) -> Option<ErrorReason<'_>> {
+        matches!(self, Self::Busy { .. }).then_some(ErrorCode::Busy.into())
     }
 }
 

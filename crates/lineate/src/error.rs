@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use lineate_client::v1::ErrorDetail;
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind};
 
 use crate::command::{INTERRUPTED, Written};
 
@@ -248,8 +248,19 @@ impl HasKind for Error {
         match self {
             Self::Client(error) | Self::Push { source: error, .. } => error.reason(),
             Self::Server(error) => error.reason(),
+            Self::Storage(error) => error.reason(),
             Self::Data(error) => error.reason(),
             _ => None,
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Client(error) | Self::Push { source: error, .. } => error.actions(),
+            Self::Server(error) => error.actions(),
+            Self::Storage(error) => error.actions(),
+            Self::Data(error) => error.actions(),
+            _ => Vec::new(),
         }
     }
 }

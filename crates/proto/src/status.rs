@@ -10,12 +10,14 @@ use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
 use prost::Message;
 use tonic::Code;
 
-use crate::{CODE, COLUMN, v1::ErrorDetail};
+use crate::{CODE, COLUMN, actions, v1::ErrorDetail};
 
 const DETAIL_TYPE_URL: &str = "type.googleapis.com/lineate.v1.ErrorDetail";
 /// Bytes of the message in the details. All headers of an answer together stay below 8 KiB, which is the limit of clients in some
 /// languages; Lineate's own client accepts more.
 const MESSAGE_BYTES: usize = 2_304;
+/// Bytes of the actions in the details, besides those that the message leaves unused.
+const ACTION_BYTES: usize = 128;
 /// The maximum size of the plain status message as a header. It is for clients that do not read the details.
 const HEADER_MESSAGE_BYTES: usize = 1_536;
 /// Bytes of the name of a column in the details.
@@ -82,6 +84,7 @@ pub fn detail(error: &impl HasKind) -> ErrorDetail {
         kind: error.kind().as_str().to_owned(),
         message: clip(full_message(error), MESSAGE_BYTES, char::len_utf8),
         details,
+        actions: actions(&error.actions()),
         ..ErrorDetail::default()
     }
 }
@@ -94,6 +97,7 @@ pub fn from_error(error: &impl HasKind) -> tonic::Status {
 /// The status that carries these details.
 pub fn from_detail(mut detail: ErrorDetail) -> tonic::Status {
     detail.message = clip(detail.message, MESSAGE_BYTES, char::len_utf8);
+    keep_fitting_actions(&mut detail);
     let has_timed_out = reason(&detail).is_some_and(|reason| reason.code == ErrorCode::TimedOut);
     let code = if has_timed_out { Code::DeadlineExceeded } else { code(kind_of_detail(&detail)) };
     let message = clip(detail.message.clone(), HEADER_MESSAGE_BYTES, header_bytes);
@@ -116,7 +120,11 @@ pub fn to_detail(status: &tonic::Status) -> ErrorDetail {
         ErrorDetail::decode(detail.value.as_slice()).ok()
     });
     carried.unwrap_or_else(|| {
-        let code = (status.code() == Code::DeadlineExceeded).then_some(ErrorCode::TimedOut);
+        let code = match status.code() {
+            Code::DeadlineExceeded => Some(ErrorCode::TimedOut),
+            Code::OutOfRange => Some(ErrorCode::TooLarge),
+            _ => None,
+        };
         ErrorDetail {
             kind: kind_of(status.code()).as_str().to_owned(),
             message: status.message().to_owned(),
@@ -159,6 +167,16 @@ fn full_message(error: &dyn std::error::Error) -> String {
     message
 }
 
+/// Drops the actions for which the headers have no room. The message still names them, as the command line does.
+fn keep_fitting_actions(detail: &mut ErrorDetail) {
+    let mut room = (MESSAGE_BYTES + ACTION_BYTES).saturating_sub(detail.message.len());
+    detail.actions.retain(|action| {
+        let Some(left) = room.checked_sub(action.encoded_len()) else { return false };
+        room = left;
+        true
+    });
+}
+
 /// Cuts the middle out of a message that takes more than `limit` bytes: it begins with the place and ends with the reason.
 fn clip(message: String, limit: usize, bytes_of: fn(char) -> usize) -> String {
     if message.chars().map(bytes_of).sum::<usize>() <= limit {
@@ -184,6 +202,8 @@ const fn header_bytes(character: char) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use lineate_types::{Action, Problem};
+
     use super::*;
     use crate::{Error, v1::error_detail::Remedy};
 
@@ -204,6 +224,7 @@ mod tests {
             details: BTreeMap::from([("view".into(), "wether".into())]),
             retry_after_us: Some(5),
             remedy: Remedy::Upload.into(),
+            actions: actions(&[Action::apply_file()]),
         };
         let status = from_detail(sent.clone());
         assert_eq!(status.code(), Code::NotFound);
@@ -238,10 +259,21 @@ mod tests {
     }
 
     #[test]
+    fn an_action_arrives_beside_the_whole_message() {
+        let status = from_error(&Problem::invalid(Action::resume_source("sales")));
+        assert_eq!(status.message(), "`lineate source resume sales`");
+        assert_eq!(to_detail(&status).actions, actions(&[Action::resume_source("sales")]));
+    }
+
+    #[test]
     fn a_status_from_elsewhere_has_details_too() {
         let detail = to_detail(&tonic::Status::deadline_exceeded("late"));
         assert_eq!((detail.kind.as_str(), detail.message.as_str()), ("unavailable", "late"));
         assert_eq!(reason(&detail), Some(ErrorCode::TimedOut.into()));
+        assert_eq!(
+            reason(&to_detail(&tonic::Status::out_of_range("long"))),
+            Some(ErrorCode::TooLarge.into())
+        );
         let garbage = tonic::Status::with_details(Code::Internal, "odd", vec![0xff; 3].into());
         assert_eq!(to_detail(&garbage).kind, "internal");
     }
@@ -260,7 +292,8 @@ mod tests {
     fn no_message_makes_headers_that_clients_refuse() {
         for text in ["<", "a", "é", "\n", "\u{10ffff}", "a b "] {
             let about_column = detail(&Wrong(ErrorCode::MissingRequestData, text.repeat(1_000)));
-            let status = from_detail(ErrorDetail { message: text.repeat(100_000), ..about_column });
+            let actions = actions(&vec![Action::check(text); 100]);
+            let status = from_detail(ErrorDetail { message: text.repeat(100_000), actions, ..about_column });
             let answer = status.into_http::<()>();
             // As HTTP/2 counts them.
             let bytes = answer.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32);

@@ -1,7 +1,7 @@
 //! The errors of a replica, and of the node around it.
 
 use lineate_state::level::Level;
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, PeerId, limits};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, PeerId, Problem, limits};
 
 /// An error of a replica or a node.
 #[derive(Debug, thiserror::Error)]
@@ -9,6 +9,9 @@ pub enum Error {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// An error that advises an action, or has a code for clients.
+    #[error(transparent)]
+    Problem(#[from] Problem),
     /// Something that the request names does not exist.
     #[error("{0}")]
     NotFound(String),
@@ -28,6 +31,12 @@ pub enum Error {
     TooManyEntities {
         /// Their number.
         entities: usize,
+    },
+    /// The rows that a lookup would return are too large.
+    #[error("the lookup is too large: its rows take more than {limit_bytes} bytes; send fewer entities")]
+    LookupTooLarge {
+        /// The most that they may take.
+        limit_bytes: usize,
     },
     /// This node does not lead its cluster, or has only begun to. Nothing was changed.
     #[error("this node is not ready to lead its cluster; retry")]
@@ -73,7 +82,7 @@ pub enum Error {
     )]
     CopyOutdated,
     /// Definitions would change what live services answer, or remove rows, and that was not confirmed.
-    #[error("nothing was applied: {changes}; look at the plan, then confirm it (`lineate apply --yes`)")]
+    #[error("nothing was applied: {changes}; look at the plan, then confirm it ({})", Action::apply_confirmed().text())]
     Unconfirmed {
         /// What would change.
         changes: String,
@@ -85,7 +94,8 @@ pub enum Error {
     PlanOutdated,
     /// Rows that were written to a view do not fit an earlier version that gets them, too.
     #[error(
-        "{source}; rows of `{name}` also go to {view} while {read_by} reads it: run `lineate retire view:{view}` if that version is no longer needed, or name the version, `{name}@vN`, to write only to it and the versions that share its rows"
+        "{source}; rows of `{name}` also go to {view} while {read_by} reads it: run {} if that version is no longer needed, or name the version, `{name}@vN`, to write only to it and the versions that share its rows",
+        retire_view(view).text()
     )]
     EarlierVersion {
         /// The earlier version.
@@ -152,10 +162,13 @@ impl HasKind for Error {
         match self {
             Self::Invalid(_) | Self::TooManyMoves => ErrorKind::Invalid,
             Self::NotFound(_) | Self::NoUpload { .. } => ErrorKind::NotFound,
-            Self::ResourceExhausted(_) | Self::TooManyEntities { .. } => ErrorKind::ResourceExhausted,
+            Self::ResourceExhausted(_) | Self::TooManyEntities { .. } | Self::LookupTooLarge { .. } => {
+                ErrorKind::ResourceExhausted
+            }
             Self::Corrupt(_) => ErrorKind::Corrupt,
             Self::EarlierVersion { source, .. } => source.kind(),
             Self::Unconfirmed { .. } | Self::PlanOutdated => ErrorKind::Conflict,
+            Self::Problem(problem) => problem.kind(),
             Self::Refused(error) => error.kind(),
             Self::State(error) => error.kind(),
             Self::Consensus(error) => error.kind(),
@@ -178,13 +191,35 @@ impl HasKind for Error {
     fn reason(&self) -> Option<ErrorReason<'_>> {
         match self {
             Self::EarlierVersion { source, .. } => source.reason(),
+            Self::Problem(problem) => problem.reason(),
+            Self::Consensus(error) => error.reason(),
+            Self::Storage(error) => error.reason(),
             Self::Segment(error) => error.reason(),
+            Self::LookupTooLarge { .. } => Some(ErrorCode::TooLarge.into()),
             Self::TooManyEntities { .. } => Some(ErrorCode::TooManyEntities.into()),
             Self::Unconfirmed { .. } => Some(ErrorCode::Unconfirmed.into()),
             Self::PlanOutdated => Some(ErrorCode::PlanOutdated.into()),
             _ => None,
         }
     }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Unconfirmed { .. } => vec![Action::apply_confirmed()],
+            Self::EarlierVersion { view, source, .. } => [source.actions(), vec![retire_view(view)]].concat(),
+            Self::Problem(problem) => problem.actions(),
+            Self::Refused(error) => error.actions(),
+            Self::State(error) => error.actions(),
+            Self::Storage(error) => error.actions(),
+            Self::Segment(error) => error.actions(),
+            Self::Ledger(error) => error.actions(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn retire_view(version: &str) -> Action {
+    Action::retire(format!("view:{version}"))
 }
 
 impl From<tokio::task::JoinError> for Error {

@@ -8,7 +8,7 @@ use lineate_proto::{
     v1::{ErrorDetail, error_detail::Remedy},
 };
 use lineate_state::Refusal;
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, Problem};
 
 use crate::ListenAddress;
 
@@ -160,6 +160,23 @@ impl HasKind for Error {
             Self::Segment(error) => error.reason(),
             _ => None,
         }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Node(error) => error.actions(),
+            Self::Training(error) => error.actions(),
+            Self::Segment(error) => error.actions(),
+            Self::Ledger(error) => error.actions(),
+            Self::State(error) => error.actions(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        Self::Node(problem.into())
     }
 }
 

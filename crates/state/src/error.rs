@@ -1,6 +1,6 @@
 //! The errors of planning, encoding and applying commands.
 
-use lineate_types::{ErrorKind, HasKind, ViewId};
+use lineate_types::{Action, ErrorKind, HasKind, Problem, ViewId};
 
 use crate::{Refusal, level::Level};
 
@@ -13,6 +13,9 @@ pub enum Error {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// An error that advises an action, or has a code for clients.
+    #[error(transparent)]
+    Problem(#[from] Problem),
     /// The request names something that does not exist.
     #[error("{what} `{name}` does not exist{hint}")]
     NotFound {
@@ -24,9 +27,7 @@ pub enum Error {
         hint: String,
     },
     /// A name needs the default project, and the store has no definitions.
-    #[error(
-        "this store has no definitions yet; `lineate apply FILE` adds some, unless you meant another store"
-    )]
+    #[error("this store has no definitions yet; {} adds some, unless you meant another store", Action::apply_file().text())]
     NothingDefined,
     /// The state has changed, or an id was reused for different content.
     #[error("{0}")]
@@ -73,6 +74,7 @@ impl Error {
     pub(crate) fn within(self, place: &str) -> Self {
         match self {
             Self::Invalid(text) => Self::Invalid(format!("{place}: {text}")),
+            Self::Problem(problem) => Self::Problem(problem.within(place)),
             Self::Conflict(text) => Self::Conflict(format!("{place}: {text}")),
             Self::NotFound { what, name, hint } => {
                 Self::Invalid(format!("{place}: {what} `{name}` does not exist{hint}"))
@@ -89,11 +91,23 @@ impl HasKind for Error {
             Self::NotFound { .. } | Self::NothingDefined => ErrorKind::NotFound,
             Self::Conflict(_) => ErrorKind::Conflict,
             Self::ResourceExhausted(_) => ErrorKind::ResourceExhausted,
+            Self::Problem(problem) => problem.kind(),
             Self::Refused(refusal) => refusal.kind(),
             Self::Corrupt { .. } => ErrorKind::Corrupt,
             Self::Storage(error) => error.kind(),
             Self::Segment(error) => error.kind(),
             Self::Ledger(error) => error.kind(),
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::NothingDefined => vec![Action::apply_file()],
+            Self::Problem(problem) => problem.actions(),
+            Self::Refused(refusal) => refusal.actions(),
+            Self::Segment(error) => error.actions(),
+            Self::Ledger(error) => error.actions(),
+            _ => Vec::new(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The reasons why a command is rejected. They are part of the reply, so they are the same on every replica.
 
-use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, SessionId};
+use lineate_types::{Action, ErrorKind, HasKind, Hash, HistoryId, Phrase, SessionId};
 use minicbor::{Decode, Encode};
 
 use crate::{Error, RunNumber};
@@ -191,6 +191,14 @@ impl HasKind for Refusal {
             | Self::AgentExists { .. }
             | Self::PositionChanged
             | Self::SigningKeyChanged => ErrorKind::Conflict,
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            // Sessions store the replies to commands, and these have only the text.
+            Self::Other { message, .. } => Phrase::from_stored(message).actions().to_vec(),
+            _ => Vec::new(),
         }
     }
 }

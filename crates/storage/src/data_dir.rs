@@ -18,6 +18,7 @@ use std::{
 };
 
 use lineate_os::{Directory, FileExt};
+use lineate_types::{Action, phrase};
 use uuid::Uuid;
 
 use crate::{Error, Result};
@@ -426,8 +427,12 @@ pub(crate) fn take_lock(path: &Path) -> Result<File> {
                 None => format!("process {pid}"),
             };
             let advice = match address {
-                Some(address) => format!("use `--addr {address}` instead of `--data-dir`, or stop it"),
-                None => "wait until it ends, or if it is a server, connect to it with `--addr`".to_owned(),
+                Some(address) => {
+                    phrase!("use {connect} instead, or stop it"; connect = Action::connect(address))
+                }
+                None => {
+                    phrase!("wait until it ends, or if it is a server, connect to it with {option}"; option = Action::option_address())
+                }
             };
             Err(Error::Locked { path: path.to_owned(), owner, advice })
         }
@@ -451,7 +456,7 @@ fn lock_log(path: &Path) -> Result<Option<File>> {
         Err(TryLockError::WouldBlock) => Err(Error::Locked {
             path: path.to_owned(),
             owner: "another process, although its file `LOCK` was deleted".to_owned(),
-            advice: "stop that process first; `fuser` shows who uses the directory `log`".to_owned(),
+            advice: "stop that process first; `fuser` shows who uses the directory `log`".into(),
         }),
         // Some network file systems cannot lock directories. There `LOCK` alone protects the store.
         Err(TryLockError::Error(_)) => Ok(None),

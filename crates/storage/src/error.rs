@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use lineate_types::{ErrorKind, GroupId, HasKind};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, GroupId, HasKind, Phrase};
 
 /// The result of a storage call.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -113,7 +113,7 @@ pub enum Error {
         /// The process that holds the lock, as described in the `LOCK` file.
         owner: String,
         /// What to do about it.
-        advice: String,
+        advice: Phrase,
     },
     /// The request is invalid.
     #[error("{reason}")]
@@ -144,6 +144,17 @@ impl HasKind for Error {
                 ErrorKind::NotFound
             }
             Self::Poisoned { .. } | Self::Locked { .. } | Self::Io { .. } => ErrorKind::Unavailable,
+        }
+    }
+
+    fn reason(&self) -> Option<ErrorReason<'_>> {
+        matches!(self, Self::Locked { .. }).then_some(ErrorCode::StoreInUse.into())
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Locked { advice, .. } => advice.actions().to_vec(),
+            _ => Vec::new(),
         }
     }
 }

@@ -38,7 +38,7 @@ impl WaitingLock {
         make_directory(directory)?;
         let mut lock = match take_lock(directory) {
             Err(Error::Locked { path, owner, .. }) => {
-                return Err(Error::Locked { path, owner, advice: "stop that process first".to_owned() });
+                return Err(Error::Locked { path, owner, advice: "stop that process first".into() });
             }
             other => Self(other?),
         };

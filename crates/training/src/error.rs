@@ -1,7 +1,7 @@
 //! The errors of creating, reading and verifying training sets.
 
 use lineate_state::meta::COMPUTED_CONTRACT_VERSION;
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, TimestampUs};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, TimestampUs};
 
 /// A training set cannot be created, read or verified.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +128,13 @@ impl HasKind for Error {
             _ => None,
         }
     }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Node(error) => error.actions(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// Errors of lower layers are wrapped in the node's error, which knows their kind.
@@ -142,6 +149,7 @@ macro_rules! through_node {
 }
 
 through_node!(
+    lineate_types::Problem,
     lineate_storage::Error,
     lineate_segment::Error,
     lineate_state::Error,

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::{Action, Phrase};
+
 /// What a caller should do about an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
@@ -95,11 +97,23 @@ pub enum ErrorCode {
     PlanOutdated,
     /// There was no answer in time. If the request was a change, it may still take effect.
     TimedOut,
+    /// The request was refused only because of other requests. It can be repeated later.
+    Busy,
+    /// A request or its answer is too large for one message. A lookup can be repeated in pieces.
+    TooLarge,
+    /// A stream of requests broke off before its end. It can be sent again.
+    Interrupted,
+    /// A quotient of a query does not fit into 128 bits. The message says how to get 256.
+    NeedsWideQuotients,
+    /// A version of a model does not pass the gate of an alias.
+    Gate,
+    /// Another process has opened the store.
+    StoreInUse,
 }
 
 impl ErrorCode {
     /// Every code, for tables and tests.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 15] = [
         Self::MissingColumn,
         Self::MissingKey,
         Self::MissingRequestData,
@@ -109,6 +123,12 @@ impl ErrorCode {
         Self::Unconfirmed,
         Self::PlanOutdated,
         Self::TimedOut,
+        Self::Busy,
+        Self::TooLarge,
+        Self::Interrupted,
+        Self::NeedsWideQuotients,
+        Self::Gate,
+        Self::StoreInUse,
     ];
 
     /// The stable name in the details of errors.
@@ -123,6 +143,12 @@ impl ErrorCode {
             Self::Unconfirmed => "unconfirmed",
             Self::PlanOutdated => "plan_outdated",
             Self::TimedOut => "timed_out",
+            Self::Busy => "busy",
+            Self::TooLarge => "too_large",
+            Self::Interrupted => "interrupted",
+            Self::NeedsWideQuotients => "needs_wide_quotients",
+            Self::Gate => "gate",
+            Self::StoreInUse => "store_in_use",
         }
     }
 
@@ -155,5 +181,20 @@ pub trait HasKind: std::error::Error {
     /// What exactly is wrong, if programs can react to it.
     fn reason(&self) -> Option<ErrorReason<'_>> {
         None
+    }
+
+    /// The code of [`Self::reason`].
+    fn code(&self) -> Option<ErrorCode> {
+        self.reason().map(|reason| reason.code)
+    }
+
+    /// What its message advises. An error that wraps another one passes on the actions of that one.
+    fn actions(&self) -> Vec<Action> {
+        Vec::new()
+    }
+
+    /// Its message with its actions. Use this instead of `to_string` to put the message into a longer one.
+    fn phrase(&self) -> Phrase {
+        Phrase::with_actions(self.to_string(), self.actions())
     }
 }

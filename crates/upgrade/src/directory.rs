@@ -119,7 +119,7 @@ impl LockedDirectory {
             Err(TryLockError::WouldBlock) => Err(lineate_storage::Error::Locked {
                 path: path.to_owned(),
                 owner: "a server or another command".to_owned(),
-                advice: "stop it or wait until it ends, and run `lineate upgrade` again".to_owned(),
+                advice: "stop it or wait until it ends, and run `lineate upgrade` again".into(),
             }
             .into()),
         }

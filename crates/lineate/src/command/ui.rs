@@ -10,6 +10,7 @@ use clap::Args;
 use lineate_client::DEFAULT_ADDRESS;
 use lineate_server::{ConsoleRelay, ListenAddress};
 use lineate_storage::{DataDir, last_address};
+use lineate_types::{Action, HasKind};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -91,7 +92,7 @@ pub(crate) async fn run(
     // The usual advice for a store that is in use, to connect with `--addr`, opens no console.
     serve::run_on(address.into(), global, output, announce).await.map_err(|error| match server {
         Some(server)
-            if !server.starts_with("unix:") && error.to_string().contains(&format!("`--addr {server}`")) =>
+            if !server.starts_with("unix:") && error.actions().contains(&Action::connect(&server)) =>
         {
             Error::Usage(format!(
                 "a server has {} open; its console is at {}",

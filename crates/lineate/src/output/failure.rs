@@ -1,10 +1,10 @@
-//! Errors and warnings on standard error: for people, or as `{"error":{"kind","message","details"}}` and
+//! Errors and warnings on standard error: for people, or as `{"error":{"kind","message","details","actions"}}` and
 //! `{"warning":{"message"}}`.
 
 use std::io::Write;
 
 use console::style;
-use lineate_client::v1::ErrorDetail;
+use lineate_client::v1::{Action, ErrorDetail};
 use lineate_ledger::render::on_one_line;
 use serde_json::{Map, Value, json};
 
@@ -54,7 +54,17 @@ fn document(detail: &ErrorDetail) -> Value {
     if let Some(micros) = detail.retry_after_us {
         details.insert("retry_after_us".into(), micros.into());
     }
-    json!({"error": {"kind": detail.kind, "message": detail.message, "details": details}})
+    let mut error = json!({"kind": detail.kind, "message": detail.message, "details": details});
+    if !detail.actions.is_empty() {
+        error["actions"] = actions_document(&detail.actions);
+    }
+    json!({"error": error})
+}
+
+fn actions_document(actions: &[Action]) -> Value {
+    let document =
+        |action: &Action| json!({"name": action.name, "arguments": action.arguments, "text": action.text});
+    actions.iter().map(document).collect()
 }
 
 fn page(detail: &ErrorDetail, hint: Option<&str>) -> String {

@@ -101,8 +101,10 @@ fn locked_store_reports_its_owner_and_what_to_do() {
     ]
     .assert_eq(&described(error(&path, OpenMode::Existing)));
     held.set_address("127.0.0.1:7401").expect("writes");
-    expect!["DIR is in use by process PID at 127.0.0.1:7401; use `--addr 127.0.0.1:7401` instead of `--data-dir`, or stop it"]
-        .assert_eq(&described(error(&path, CREATE)));
+    expect![
+        "DIR is in use by process PID at 127.0.0.1:7401; use `--addr 127.0.0.1:7401` instead, or stop it"
+    ]
+    .assert_eq(&described(error(&path, CREATE)));
     assert!(matches!(held.set_address("two\nlines"), Err(Error::Invalid { .. })));
     drop(held);
     DataDir::open(&path, OpenMode::Existing).expect("the lock goes with its holder");

@@ -94,7 +94,7 @@ impl OpenError {
             Self::Busy => Error::Locked {
                 path: directory.to_owned(),
                 owner: "another instance of sled".to_owned(),
-                advice: "close it first".to_owned(),
+                advice: "close it first".into(),
             },
             Self::Other(error) => convert(directory, error),
             Self::Panic(error) => error,
