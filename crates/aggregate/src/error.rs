@@ -22,7 +22,7 @@ pub enum Error {
         most = limits::AGGREGATE_GROUPS
     )]
     TooManyGroups(String),
-    /// The maps of one sweep take too much memory. Clients repeat a lookup in pieces if it is "too large".
+    /// The maps of one sweep take too much memory.
     #[error("the maps of aggregates with `by` are too large; ask for fewer rows at a time")]
     MapsTooLarge,
     /// A tree was read before its outdated parts were replaced.

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use futures::stream;
 use lineate_proto::v1::{GetFeaturesReply, GetFeaturesRequest};
-use lineate_types::{ErrorKind, HasKind};
 use prost::Message;
 
 use crate::{
@@ -12,11 +11,6 @@ use crate::{
     live::Live,
     pieces::{self, Joiner},
 };
-
-/// Whether a lookup was refused because of the size of a message. gRPC has no details for this.
-pub(crate) fn is_too_large(error: &Error) -> bool {
-    error.kind() == ErrorKind::ResourceExhausted && error.to_string().contains("too large")
-}
 
 impl Client {
     /// Returns the replies for consecutive parts of the entities, which all have the same time.

@@ -14,10 +14,10 @@ use lineate_proto::{
         get_features_reply::ViewAnswer, get_features_request::Entities,
     },
 };
-use lineate_types::{PastTime, TimestampUs, limits};
+use lineate_types::{ErrorCode, HasKind, PastTime, TimestampUs, limits};
 use prost::Message;
 
-use crate::{Client, Error, Result, connect::service, ipc, large_lookup::is_too_large, retry::Attempt};
+use crate::{Client, Error, Result, connect::service, ipc, retry::Attempt};
 
 /// The features of some entities.
 #[derive(Debug, Clone, PartialEq)]
@@ -126,7 +126,7 @@ impl Client {
             async move { online.get_features(request).await }
         };
         let (reply, choice) = match self.send_lookup(&request, lookup).await {
-            Err(refusal) if is_too_large(&refusal) => {
+            Err(refusal) if refusal.code() == Some(ErrorCode::TooLarge) => {
                 return Box::pin(self.large_lookup(&request)).await;
             }
             answered => answered?,

@@ -12,7 +12,7 @@ use lineate_proto::{
     QUERY_PROGRESS,
     v1::{Progress, QueryInputs, RunEventRequest, RunInput, StartRunRequest},
 };
-use lineate_types::{QUERY_WARNINGS, WIDE_QUOTIENTS};
+use lineate_types::{ErrorCode, HasKind, QUERY_WARNINGS, WIDE_QUOTIENTS};
 use prost::Message;
 use tonic::{Request, metadata::MetadataValue};
 
@@ -77,7 +77,7 @@ impl Client {
     /// Asks again for quotients of 256 bits, if the server advises that before the first row.
     async fn query(&self, statement: &str, on_progress: Option<OnProgress>) -> Result<DatasetRows> {
         match Box::pin(self.query_once(statement, on_progress.clone())).await {
-            Err(error) if needs_more_bits(&error) => {
+            Err(error) if error.code() == Some(ErrorCode::NeedsWideQuotients) => {
                 Box::pin(self.query_once(&format!("{statement}\n{WIDE_QUOTIENTS}"), on_progress)).await
             }
             other => other,
@@ -129,7 +129,7 @@ impl Client {
         if schema.flattened_fields().iter().any(|field| matches!(field.data_type(), DataType::Decimal128(..)))
         {
             first = match batches.next().await {
-                Some(Err(error)) if needs_more_bits(&error) => return Err(error),
+                Some(Err(error)) if error.code() == Some(ErrorCode::NeedsWideQuotients) => return Err(error),
                 first => first,
             };
         }
@@ -139,8 +139,4 @@ impl Client {
         rows.warnings = warnings.lines().map(str::to_owned).collect();
         Ok(rows)
     }
-}
-
-fn needs_more_bits(error: &Error) -> bool {
-    error.to_string().contains(WIDE_QUOTIENTS)
 }

@@ -27,8 +27,6 @@ pub const CATALOG: &str = "lineate";
 pub const SYSTEM: &str = "system";
 /// The key in the metadata of a parameter that has no type, but is cast to a time. It takes a text or a time.
 pub const CAST_TO_TIME: &str = "lineate.cast_to_time";
-/// How the error of a query ends if other queries have the memory that it needs. Only a kind and a text leave its process.
-pub const BESIDE_OTHER_QUERIES: &str = "while other queries run; try again later";
 
 /// Says why a caller may not read a project, or the whole store if none is named. Returns `Ok` if it may.
 pub type MayRead = Arc<dyn Fn(Option<&Name>) -> std::result::Result<(), String> + Send + Sync>;

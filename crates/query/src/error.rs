@@ -9,7 +9,7 @@ use std::{
 
 use arrow::error::ArrowError;
 use datafusion::{common::SchemaError, error::DataFusionError};
-use lineate_types::{ErrorKind, HasKind};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, Phrase, Problem};
 
 use crate::corrections::as_written;
 
@@ -19,6 +19,9 @@ pub(crate) enum Error {
     /// The statement is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// An error that advises an action, or has a code for clients.
+    #[error(transparent)]
+    Problem(#[from] Problem),
     /// There is no such table.
     #[error("{0}")]
     NotFound(String),
@@ -79,6 +82,15 @@ impl Error {
         Self::Engine { kind, message: advised.unwrap_or(message) }
     }
 
+    /// An error that was taken apart on its way through the engine, or to the other process.
+    pub(crate) fn from_parts(kind: ErrorKind, code: Option<ErrorCode>, text: Phrase) -> Self {
+        match code {
+            Some(code) => Problem::new(kind, text).with_code(code).into(),
+            None if text.actions().is_empty() => Self::Engine { kind, message: text.to_string() },
+            None => Problem::new(kind, text).into(),
+        }
+    }
+
     /// A bug.
     pub(crate) fn internal(message: impl Into<String>) -> Self {
         Self::Engine { kind: ErrorKind::Internal, message: message.into() }
@@ -97,7 +109,25 @@ impl HasKind for Error {
             Self::Training(error) => error.kind(),
             Self::Segment(error) => error.kind(),
             Self::Disconnected => ErrorKind::Unavailable,
+            Self::Problem(problem) => problem.kind(),
             Self::Engine { kind, .. } => *kind,
+        }
+    }
+
+    fn reason(&self) -> Option<ErrorReason<'_>> {
+        match self {
+            Self::Problem(problem) => problem.reason(),
+            _ => None,
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::Problem(problem) => problem.actions(),
+            Self::State(error) => error.actions(),
+            Self::Node(error) => error.actions(),
+            Self::Training(error) => error.actions(),
+            _ => Vec::new(),
         }
     }
 }
@@ -107,7 +137,7 @@ impl From<DataFusionError> for Error {
         // Operators share errors and add context to them. What matters is where they come from.
         let (kind, message) = match error.find_root() {
             DataFusionError::External(cause) => match cause.downcast_ref::<Self>() {
-                Some(own) => (own.kind(), own.to_string()),
+                Some(own) => return Self::from_parts(own.kind(), own.code(), own.phrase()),
                 // Such as a regular expression that is none.
                 None => (ErrorKind::Invalid, cause.to_string()),
             },
@@ -137,12 +167,19 @@ impl From<DataFusionError> for Error {
             DataFusionError::NotImplemented(what) => {
                 (ErrorKind::Invalid, format!("not supported: {}", of_unsupported(what)))
             }
+            // Operators only spill after this variant, and it has nothing but a text.
+            DataFusionError::ResourcesExhausted(why) if why.contains(BESIDE_OTHER_QUERIES) => {
+                return Problem::busy(why).into();
+            }
             DataFusionError::ResourcesExhausted(why) => (ErrorKind::ResourceExhausted, why.clone()),
             other => (ErrorKind::Internal, other.strip_backtrace()),
         };
         Self::Engine { kind, message }
     }
 }
+
+/// Ends the refusal of memory that other queries have taken.
+pub(crate) const BESIDE_OTHER_QUERIES: &str = "while other queries run; try again later";
 
 /// Follows the function in the message about arguments that fit none of its signatures.
 const NO_SIGNATURE: &str = " failed to match any signature";
@@ -339,6 +376,8 @@ impl From<Error> for lineate_node::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Node(error) => error,
+            Error::Problem(problem) => Self::Problem(problem),
+            other if !other.actions().is_empty() => Problem::new(other.kind(), other.phrase()).into(),
             other => Self::Query { kind: other.kind(), why: other.to_string() },
         }
     }

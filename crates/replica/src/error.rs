@@ -38,6 +38,9 @@ pub enum Error {
         /// The most that they may take.
         limit_bytes: usize,
     },
+    /// The maps of aggregates take too much memory for so many rows at a time.
+    #[error(transparent)]
+    MapsTooLarge(lineate_aggregate::Error),
     /// This node does not lead its cluster, or has only begun to. Nothing was changed.
     #[error("this node is not ready to lead its cluster; retry")]
     NotReady,
@@ -168,6 +171,7 @@ impl HasKind for Error {
             Self::Corrupt(_) => ErrorKind::Corrupt,
             Self::EarlierVersion { source, .. } => source.kind(),
             Self::Unconfirmed { .. } | Self::PlanOutdated => ErrorKind::Conflict,
+            Self::MapsTooLarge(error) => error.kind(),
             Self::Problem(problem) => problem.kind(),
             Self::Refused(error) => error.kind(),
             Self::State(error) => error.kind(),
@@ -195,7 +199,7 @@ impl HasKind for Error {
             Self::Consensus(error) => error.reason(),
             Self::Storage(error) => error.reason(),
             Self::Segment(error) => error.reason(),
-            Self::LookupTooLarge { .. } => Some(ErrorCode::TooLarge.into()),
+            Self::LookupTooLarge { .. } | Self::MapsTooLarge(_) => Some(ErrorCode::TooLarge.into()),
             Self::TooManyEntities { .. } => Some(ErrorCode::TooManyEntities.into()),
             Self::Unconfirmed { .. } => Some(ErrorCode::Unconfirmed.into()),
             Self::PlanOutdated => Some(ErrorCode::PlanOutdated.into()),

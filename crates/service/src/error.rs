@@ -2,13 +2,13 @@
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use lineate_node::{Error as NodeError, sql::BESIDE_OTHER_QUERIES};
+use lineate_node::Error as NodeError;
 use lineate_proto::{
-    CODE, MISSING_NODES, status,
+    MISSING_NODES, status,
     v1::{ErrorDetail, error_detail::Remedy},
 };
 use lineate_state::Refusal;
-use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, Problem};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, Phrase, Problem, limits};
 
 use crate::ListenAddress;
 
@@ -75,6 +75,12 @@ pub enum Error {
     /// A limit was reached.
     #[error("{0}")]
     Busy(String),
+    /// The answer to a lookup does not fit into a message.
+    #[error(
+        "the answer is too large for one message of {} bytes; use `GetFeaturesInPieces`, or split the lookup",
+        limits::MESSAGE_BYTES
+    )]
+    AnswerTooLarge,
     /// The server is under sustained overload.
     #[error("the server has more lookups than it can answer; retry in a moment, or ask another node")]
     Overloaded,
@@ -104,7 +110,7 @@ pub enum Error {
     Stopped(String),
     /// A version of a model does not pass the gate of an alias.
     #[error("{0}")]
-    Gate(String),
+    Gate(Phrase),
     /// A source has not caught up in the time that the caller waits.
     #[error("{0}")]
     SourceBehind(String),
@@ -129,7 +135,7 @@ impl HasKind for Error {
             Self::Forbidden(_) => ErrorKind::PermissionDenied,
             Self::NoRoute => ErrorKind::NotFound,
             Self::Gate(_) => ErrorKind::Conflict,
-            Self::Busy(_) => ErrorKind::ResourceExhausted,
+            Self::Busy(_) | Self::AnswerTooLarge => ErrorKind::ResourceExhausted,
             Self::Overloaded
             | Self::Stopping
             | Self::Silent
@@ -155,6 +161,8 @@ impl HasKind for Error {
                 Some(ErrorReason { code: ErrorCode::UnknownColumn, column: Some(column) })
             }
             Self::TimedOut { .. } | Self::SourceBehind(_) => Some(ErrorCode::TimedOut.into()),
+            Self::AnswerTooLarge => Some(ErrorCode::TooLarge.into()),
+            Self::Gate(_) => Some(ErrorCode::Gate.into()),
             Self::Node(error) => error.reason(),
             Self::Training(error) => error.reason(),
             Self::Segment(error) => error.reason(),
@@ -164,6 +172,7 @@ impl HasKind for Error {
 
     fn actions(&self) -> Vec<Action> {
         match self {
+            Self::Gate(why) => why.actions().to_vec(),
             Self::Node(error) => error.actions(),
             Self::Training(error) => error.actions(),
             Self::Segment(error) => error.actions(),
@@ -195,9 +204,6 @@ impl Error {
             let nodes: Vec<String> = missing.iter().map(|peer| peer.node().to_string()).collect();
             detail.details.insert(MISSING_NODES.to_owned(), nodes.join(", "));
         }
-        if matches!(self, Self::Gate(_)) {
-            detail.details.insert(CODE.to_owned(), "gate".to_owned());
-        }
         if self.exceeds_fixed_limit() {
             detail.details.insert(FINAL.to_owned(), "true".to_owned());
         }
@@ -216,10 +222,15 @@ impl Error {
             (Self::State(error), _) | (_, Some(NodeError::State(error))) => {
                 matches!(error, lineate_state::Error::ResourceExhausted(_))
             }
-            (_, Some(NodeError::Query { why, .. })) => !why.contains(BESIDE_OTHER_QUERIES),
             (_, of_node) => matches!(
                 of_node,
-                Some(NodeError::TooManyEntities { .. } | NodeError::Refused(Refusal::Other { .. }))
+                Some(
+                    NodeError::Query { .. }
+                        | NodeError::TooManyEntities { .. }
+                        | NodeError::LookupTooLarge { .. }
+                        | NodeError::MapsTooLarge(_)
+                        | NodeError::Refused(Refusal::Other { .. })
+                )
             ),
         };
         is_about_request && self.kind() == ErrorKind::ResourceExhausted
@@ -272,11 +283,9 @@ mod tests {
 
     #[test]
     fn a_query_that_lacks_the_memory_of_others_can_be_repeated() {
-        let is_final = |why: String| {
-            let error = Error::Node(NodeError::Query { kind: ErrorKind::ResourceExhausted, why });
-            error.detail().details.contains_key(FINAL)
-        };
-        assert!(!is_final(format!("the query needs more memory {BESIDE_OTHER_QUERIES}")));
-        assert!(is_final("the query was stopped after 60 s".to_owned()));
+        let is_final = |error: NodeError| Error::Node(error).detail().details.contains_key(FINAL);
+        assert!(!is_final(Problem::busy("the query needs more memory while other queries run").into()));
+        let why = "the query was stopped after 60 s".to_owned();
+        assert!(is_final(NodeError::Query { kind: ErrorKind::ResourceExhausted, why }));
     }
 }

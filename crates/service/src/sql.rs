@@ -8,9 +8,9 @@ use arrow::{
 };
 use futures::{StreamExt, future, stream};
 use lineate_node::sql::{PlannedQuery, Query, QueryRows, ScannedRows, SchemaInfo};
-use lineate_proto::v1::SqlTicket;
+use lineate_proto::{status, v1::SqlTicket};
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_types::{Name, QUERY_WARNINGS, TimestampUs, WIDE_QUOTIENTS};
+use lineate_types::{ErrorCode, ErrorReason, HasKind, Name, QUERY_WARNINGS, TimestampUs, WIDE_QUOTIENTS};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -63,14 +63,14 @@ pub async fn rows(app: &App, statement: SqlTicket, scanned: Arc<ScannedRows>) ->
 
 /// Like [`rows`], for a caller to which no columns were announced. A quotient gets 256 bits if it needs them.
 pub async fn rows_of_any_type(app: &App, statement: SqlTicket) -> Result<RowStream> {
-    let needs_more_bits = |message: &str| message.contains(WIDE_QUOTIENTS);
+    let needs_more_bits = Some(ErrorReason::from(ErrorCode::NeedsWideQuotients));
     match rows(app, statement.clone(), Arc::default()).await {
         Ok(RowStream { schema, mut batches }) => match batches.next().await {
             None => return Ok(RowStream { schema, batches: stream::empty().boxed() }),
-            Some(Err(status)) if needs_more_bits(status.message()) => {}
+            Some(Err(failure)) if status::reason(&status::to_detail(&failure)) == needs_more_bits => {}
             first => return Ok(RowStream { schema, batches: stream::iter(first).chain(batches).boxed() }),
         },
-        Err(error) if needs_more_bits(&error.to_string()) => {}
+        Err(error) if error.reason() == needs_more_bits => {}
         Err(error) => return Err(error),
     }
     let wide = format!("{}\n{WIDE_QUOTIENTS}", statement.statement);

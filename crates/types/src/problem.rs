@@ -31,6 +31,11 @@ impl Problem {
         Self::new(ErrorKind::ResourceExhausted, text).with_code(ErrorCode::Busy)
     }
 
+    /// A stream of requests broke off before its end.
+    pub fn interrupted(text: impl Into<Phrase>) -> Self {
+        Self::invalid(text).with_code(ErrorCode::Interrupted)
+    }
+
     /// The same problem with a code.
     #[must_use]
     pub fn with_code(self, code: ErrorCode) -> Self {

@@ -12,7 +12,7 @@ use lineate_service::{
     Error, Result, blocking, catalog, checks::gates, erasure::nodes, models, writes::uploads::Hold,
 };
 use lineate_state::meta::ModelState;
-use lineate_types::{Hash, Name, NodeKind, NodeRef, RunRef, VersionedName};
+use lineate_types::{Hash, Name, NodeKind, NodeRef, RunRef, VersionedName, phrase};
 use serde_json::{Value, json};
 
 use super::{
@@ -543,7 +543,7 @@ fn check_own_gate(app: &Scope, version: &Version, alias: &Name) -> Result<()> {
     let Some(project) = app.existing_project()? else { return Ok(()) };
     let close = name_like(&version.model);
     if gates::evades_approvers(app, &project, &close, &version.name, alias) {
-        return Err(Error::Gate(format!(
+        return Err(Error::Gate(phrase!(
             "{close}@{alias} has approvers, but this version belongs to the model `{0}` here; define the same gate for {0}@{alias}",
             version.name
         )));
@@ -551,7 +551,7 @@ fn check_own_gate(app: &Scope, version: &Version, alias: &Name) -> Result<()> {
     let Ok(named) = Name::new(version.model.as_str()) else { return Ok(()) };
     let has_gate = |model: &Name| gates::is_protected(app, &project, model, alias);
     match has_gate(&named) && !has_gate(&version.name) {
-        true => Err(Error::Gate(format!(
+        true => Err(Error::Gate(phrase!(
             "{named}@{alias} has a gate, but this version belongs to the model `{0}` here; define a gate for {0}@{alias}, too",
             version.name
         ))),

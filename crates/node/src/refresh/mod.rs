@@ -28,7 +28,9 @@ use std::{
 };
 
 use lineate_state::{LoadId, Refusal, command::WithdrawnRows, meta::Meta};
-use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, Principal, TimestampUs, ViewDefinition};
+use lineate_types::{
+    ErrorKind, HasKind, Hash, HistoryId, Name, Principal, Problem, TimestampUs, ViewDefinition, phrase,
+};
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -205,20 +207,23 @@ impl Refresher {
             match refreshing.outdated(&view, &context.progress).await {
                 Ok(of_view) => notices.extend(of_view),
                 // Otherwise a query that was corrected long ago would keep its later versions outdated.
-                Err(Error::Query { kind: ErrorKind::Invalid, why }) => {
+                Err(error @ (Error::Query { .. } | Error::Problem(_)))
+                    if error.kind() == ErrorKind::Invalid =>
+                {
                     failed.insert(view.history);
-                    first_failure.get_or_insert(why);
+                    first_failure.get_or_insert(error.phrase());
                 }
                 Err(error) => return Err(error),
             }
         }
         let Some(why) = first_failure else { return Ok((refreshing.done, notices)) };
-        let why = format!(
+        let why = phrase!(
             "{why}; correct its input, withdraw that refresh or remove that version, and run this again (refreshes that were \
              computed again: {})",
-            refreshing.done.len()
+            refreshing.done.len();
+            why = why
         );
-        Err(Error::Query { kind: ErrorKind::Invalid, why })
+        Err(Problem::invalid(why).into())
     }
 
     /// Withdraws rows, and returns the record of that. If they are a refresh, later refreshes first get the tombstones that they need
@@ -372,11 +377,13 @@ fn is_overtaken(error: &Error) -> bool {
 
 /// Names the refresh in an error that its query or its result has caused.
 fn explain(step: &Step, error: Error) -> Error {
-    match matches!(error, Error::Query { .. }) || error.kind() == ErrorKind::Invalid {
-        true => Error::Query {
-            kind: error.kind(),
-            why: format!("{} was not refreshed for {}: {error}", step.view, step.at),
-        },
-        false => error,
+    let place = format!("{} was not refreshed for {}", step.view, step.at);
+    match error {
+        Error::Query { kind, why } => Error::Query { kind, why: format!("{place}: {why}") },
+        Error::Problem(problem) => problem.within(&place).into(),
+        invalid if invalid.kind() == ErrorKind::Invalid => {
+            Problem::invalid(invalid.phrase()).within(&place).into()
+        }
+        other => other,
     }
 }

@@ -28,7 +28,7 @@ use std::{
 use bytes::Bytes;
 use lineate_intake::{ForeignFile, HashedFile};
 use lineate_replica::blobs::DiskReserve;
-use lineate_types::{Hash, Hasher, TimestampUs, limits};
+use lineate_types::{Hash, Hasher, Problem, TimestampUs, limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::{JoinHandle, spawn_blocking},
@@ -281,7 +281,7 @@ impl Uploads {
             let evicted = self.lock().uploads.extract_if(.., |_, upload| upload.hold.is_none()).next();
             if evicted.is_none() {
                 let why = format!("too many uploads (limit {}); retry later", self.capacity);
-                return Err(Error::ResourceExhausted(why));
+                return Err(Problem::busy(why).into());
             }
         }
     }
@@ -338,7 +338,9 @@ impl Content {
         match std::mem::replace(self, Self::Broken) {
             Self::Written(partial) => Ok(partial),
             Self::Writing(writing) => writing.await?,
-            Self::Broken => Err(Error::Invalid("the upload was interrupted; send the file again".into())),
+            Self::Broken => {
+                Err(Problem::interrupted("the upload was interrupted; send the file again").into())
+            }
         }
     }
 }

@@ -32,7 +32,8 @@ use lineate_replica::{
 use lineate_segment::{matcher::Visibility, run::column_bytes};
 use lineate_state::meta::Meta;
 use lineate_types::{
-    Bucket, BucketRange, ErrorKind, HasKind, MatchMode, Name, PastTime, PeerId, VersionedName, limits,
+    Bucket, BucketRange, ErrorKind, HasKind, MatchMode, Name, PastTime, PeerId, Problem, VersionedName,
+    limits,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -361,8 +362,8 @@ impl Online {
     /// Waits until a lookup may read segments.
     async fn permit_to_read(&self) -> Result<OwnedSemaphorePermit> {
         let permit = timeout(LOAD_WAIT, self.loads.clone().acquire_owned()).await.map_err(|_| {
-            Error::ResourceExhausted(
-                "too many lookups read segments; retry later, or increase `cache_bytes` so that they need not".into(),
+            Problem::busy(
+                "too many lookups read segments; retry later, or increase `cache_bytes` so that they need not",
             )
         })?;
         permit.map_err(|_| Error::Internal("the semaphore of lookups is closed".into()))

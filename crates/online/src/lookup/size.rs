@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use lineate_replica::{Error, RequestMemory, Result};
-use lineate_types::{ErrorKind, limits};
+use lineate_types::{ErrorCode, ErrorKind, Problem, limits};
 
 use crate::row::PackedRow;
 
@@ -55,14 +55,15 @@ impl Size {
 
     fn reserve(&self, total_bytes: usize, more_bytes: usize) -> Result<()> {
         if total_bytes > MOST_BYTES {
-            // Clients repeat a lookup in pieces if it is "too large".
-            let why = format!(
-                "the lookup is too large: its rows take more than {MOST_BYTES} bytes; send fewer entities"
-            );
-            return Err(Error::Query { kind: ErrorKind::ResourceExhausted, why });
+            return Err(Error::LookupTooLarge { limit_bytes: MOST_BYTES });
         }
         self.memory().try_reserve(more_bytes).map_err(|busy| match total_bytes > limits::MESSAGE_BYTES {
-            true => Error::ResourceExhausted(format!("the lookup is too large for now: {busy}")),
+            // With this code, clients repeat the lookup in pieces.
+            true => {
+                Problem::new(ErrorKind::ResourceExhausted, format!("the lookup is too large for now: {busy}"))
+                    .with_code(ErrorCode::TooLarge)
+                    .into()
+            }
             false => busy,
         })
     }

@@ -14,7 +14,7 @@ use datafusion::{
     physical_plan::{ExecutionPlan, execute_stream},
 };
 use futures::TryStreamExt;
-use lineate_types::{ErrorKind, WIDE_QUOTIENTS};
+use lineate_types::{ErrorCode, ErrorKind, Problem, WIDE_QUOTIENTS};
 
 use super::{
     host::Host,
@@ -64,15 +64,13 @@ pub(super) fn with_advice(error: Error, is_derived: bool) -> Error {
     if is_derived || !is_overflow(&error) {
         return error;
     }
-    Error::Invalid(format!("{error}{}", hint(false)))
+    advise_wide_quotients(&error.to_string())
 }
 
 /// Lineate's clients follow this advice by themselves.
-fn hint(is_derived: bool) -> String {
-    match is_derived {
-        true => String::new(),
-        false => format!(". For quotients of 256 bits, end the statement with {WIDE_QUOTIENTS}"),
-    }
+fn advise_wide_quotients(why: &str) -> Error {
+    let text = format!("{why}. For quotients of 256 bits, end the statement with {WIDE_QUOTIENTS}");
+    Problem::invalid(text).with_code(ErrorCode::NeedsWideQuotients).into()
 }
 
 /// The engine has no type for these errors.
@@ -105,12 +103,12 @@ impl Sending<'_> {
         let strict = CastOptions { safe: false, ..CastOptions::default() };
         let columns = rows.columns().iter().zip(self.columns.fields()).map(|(values, column)| {
             cast_with_options(values, column.data_type(), &strict).map_err(|_| {
-                Error::Invalid(format!(
-                    "a value of `{}` does not fit {}; cast this result to DOUBLE, or to fewer places, such as DECIMAL(38, 4){}",
+                let why = format!(
+                    "a value of `{}` does not fit {}; cast this result to DOUBLE, or to fewer places, such as DECIMAL(38, 4)",
                     column.name(),
-                    column.data_type(),
-                    hint(self.is_derived)
-                ))
+                    column.data_type()
+                );
+                if self.is_derived { Error::Invalid(why) } else { advise_wide_quotients(&why) }
             })
         });
         let options = RecordBatchOptions::new().with_row_count(Some(rows.num_rows()));

@@ -13,7 +13,8 @@ use std::{
 use datafusion::common::TableReference;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
 use lineate_types::{
-    EntityKey, ErrorKind, HasKind, Name, Revision, TimestampUs, ViewDefinition, ViewId, limits,
+    Action, EntityKey, ErrorCode, ErrorKind, HasKind, Name, Phrase, Revision, TimestampUs, ViewDefinition,
+    ViewId, limits,
 };
 pub(crate) use link::{Receiver, Sender, link};
 use minicbor::{Decode, Encode};
@@ -394,6 +395,11 @@ pub(crate) struct Failure {
     kind: String,
     #[n(1)]
     message: String,
+    #[n(2)]
+    code: Option<String>,
+    /// The name and the arguments of each action.
+    #[n(3)]
+    actions: Vec<(String, Vec<(String, String)>)>,
 }
 
 /// A message, with the limit of its batch.
@@ -454,13 +460,33 @@ impl From<Error> for Failure {
         if let Some((end, _)) = message.char_indices().nth(FAILURE_CHARACTERS) {
             message.replace_range(end.., "…");
         }
-        Self { kind: error.kind().as_str().to_owned(), message }
+        let parts = |action: Action| {
+            let arguments =
+                action.arguments().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+            (action.name().to_owned(), arguments.collect::<Vec<_>>())
+        };
+        Self {
+            kind: error.kind().as_str().to_owned(),
+            message,
+            code: error.code().map(|code| code.as_str().to_owned()),
+            actions: error.actions().into_iter().map(parts).collect(),
+        }
     }
 }
 
 impl From<Failure> for Error {
-    fn from(Failure { kind, message }: Failure) -> Self {
-        Self::Engine { kind: ErrorKind::from_name(&kind).unwrap_or(ErrorKind::Internal), message }
+    fn from(Failure { kind, message, code, actions }: Failure) -> Self {
+        let actions = actions.iter().filter_map(|(name, arguments)| {
+            let value_of = |parameter: &str| {
+                arguments.iter().find(|(name, _)| name == parameter).map(|(_, value)| value.clone())
+            };
+            Action::from_parts(name, value_of)
+        });
+        Self::from_parts(
+            ErrorKind::from_name(&kind).unwrap_or(ErrorKind::Internal),
+            code.as_deref().and_then(ErrorCode::from_name),
+            Phrase::with_actions(message, actions),
+        )
     }
 }
 

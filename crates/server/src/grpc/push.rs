@@ -16,6 +16,7 @@ use lineate_service::{
     trace,
     writes::push::{self, DecodedBatch},
 };
+use lineate_types::Problem;
 use prost::Name;
 use tonic::{Code, Request, Status, Streaming};
 
@@ -110,10 +111,13 @@ fn arrow_ipc(bytes: &Bytes) -> Result<RecordBatch> {
 }
 
 fn cut_short(status: &Status) -> Error {
+    let why = format!("the push was interrupted: {}", status.message());
     match status.code() {
         Code::Unavailable => unavailable(status),
         // The caller lost its access.
         Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
-        _ => Error::Invalid(format!("the push was interrupted: {}", status.message())),
+        // This is how tonic reports a connection that broke.
+        Code::Cancelled | Code::Unknown | Code::Internal => Problem::interrupted(why).into(),
+        _ => Error::Invalid(why),
     }
 }

@@ -7,7 +7,7 @@ use lineate_service::{
     Error, Result,
     streams::{unavailable, wait_for_end},
 };
-use lineate_types::limits;
+use lineate_types::{Problem, limits};
 use tonic::{Code, Streaming, metadata::MetadataMap};
 
 /// The chunks of a file, up to the one marked as the last.
@@ -17,7 +17,11 @@ pub(super) fn chunks(requests: Streaming<UploadRequest>) -> impl Stream<Item = R
         let UploadRequest { chunk, last, .. } = match requests.next().await {
             Some(Ok(request)) => request,
             Some(Err(status)) if status.code() == Code::Unavailable => return Err(unavailable(&status)),
-            _ => return Err(Error::Invalid("the upload was interrupted; send the file again".into())),
+            _ => {
+                return Err(Error::from(Problem::interrupted(
+                    "the upload was interrupted; send the file again",
+                )));
+            }
         };
         if chunk.len() > limits::CHUNK_BYTES {
             return Err(Error::Invalid(format!(

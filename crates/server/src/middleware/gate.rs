@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use lineate_service::{App, Error, Result, http::refuse, methods, metrics::Metrics, trace};
-use lineate_types::limits;
+use lineate_types::{Problem, limits};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -149,11 +149,11 @@ impl Gate {
         let of = |permits: &Arc<Semaphore>| permits.clone().try_acquire_owned();
         match (of(&self.0.requests), of(&self.0.answers)) {
             (Ok(request), Ok(answer)) => Ok(Some((request, answer))),
-            _ => Err(Error::Busy(format!(
+            _ => Err(Error::from(Problem::busy(format!(
                 "too many requests in flight (limit {}, or {} responses); retry later",
                 limits::REQUESTS_IN_FLIGHT,
                 limits::RESPONSES_IN_FLIGHT
-            ))),
+            )))),
         }
     }
 }

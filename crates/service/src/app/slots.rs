@@ -6,7 +6,7 @@ use lineate_node::{
     Slot,
     api::{OnProgress, Progress},
 };
-use lineate_types::{AccessRole, Name, limits};
+use lineate_types::{AccessRole, Name, Problem, limits};
 
 use crate::{App, Error, Result, access::Need};
 
@@ -79,10 +79,10 @@ impl App {
     /// There is none for this project.
     pub(crate) fn heavy_permit_for(&self, project: Option<Name>) -> Result<Slot> {
         self.shared.heavy.try_acquire(self.slot_owner(project)).ok_or_else(|| {
-            Error::Busy(format!(
+            Error::from(Problem::busy(format!(
                 "too many loads, joins or verifications (limit {}); retry later",
                 limits::HEAVY_REQUESTS
-            ))
+            )))
         })
     }
 
@@ -112,10 +112,10 @@ impl App {
     /// There is none for this project.
     pub(crate) fn stream_permit_for(&self, project: Option<Name>) -> Result<Slot> {
         self.shared.reading.try_acquire(self.slot_owner(project)).ok_or_else(|| {
-            Error::Busy(format!(
+            Error::from(Problem::busy(format!(
                 "too many training sets are being read (limit {} parts); retry later",
                 limits::DATASET_STREAMS
-            ))
+            )))
         })
     }
 

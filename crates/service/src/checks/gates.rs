@@ -10,7 +10,7 @@ use lineate_state::{
     catalog::watches::{ApprovalCheck, DefinedWatch, Gate, Watch, name_approver},
     meta::{EvaluationState, ModelState},
 };
-use lineate_types::{AccessRole, Hash, Name};
+use lineate_types::{AccessRole, Action, ErrorKind, Hash, Name, Phrase, Problem, phrase};
 use lineate_watch::{
     State,
     gate::{self, EvaluationOptions, EvaluationRequest, OnWithdrawnRows, Trial},
@@ -87,10 +87,11 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
     }
     if results.is_empty() {
         let name = &model.draft.name;
-        let why = format!(
-            "model `{name}` has no gate; add `gate` to its monitor, or run that with `lineate check model:{name}`"
+        let why = phrase!(
+            "model `{name}` has no gate; add `gate` to its monitor, or run that with {check}";
+            check = Action::check(format!("model:{name}"))
         );
-        return Err(lineate_node::Error::NotFound(why).into());
+        return Err(Problem::new(ErrorKind::NotFound, why).into());
     }
     Ok(CheckReport { results })
 }
@@ -176,7 +177,7 @@ pub(crate) async fn pass(
     if despite.is_some() {
         app.for_operating()?.check_project(&project)?;
     }
-    let (mut promoter, mut advice) = (None, String::new());
+    let (mut promoter, mut advice) = (None, Phrase::default());
     if has_approvers {
         let (caller, version, wanted) = (app.clone(), state.clone(), alias.clone());
         let (agent, missing) = blocking(move || missing_approval(&caller, &version, &wanted)).await?;
@@ -184,21 +185,26 @@ pub(crate) async fn pass(
         if let Some(MissingApproval { why, remedy }) = missing {
             // Otherwise the trial finds it, too, together with all other reasons.
             if despite.is_some() {
-                let refusal = format!(
-                    "{model} does not pass the gate of `{alias}`: {why}, and `--despite` does not overrule that; {remedy}"
+                let refusal = phrase!(
+                    "{model} does not pass the gate of `{alias}`: {why}, and {option} does not overrule that; {remedy}";
+                    option = Action::option_despite(),
+                    remedy = remedy
                 );
                 return Err(Error::Gate(refusal));
             }
-            advice = format!("; {remedy}");
+            advice = phrase!("; {remedy}"; remedy = remedy);
         }
     }
     let _permit = app.heavy_permit_for(Some(project.clone()))?;
     let trial = try_one(app, state, alias.clone(), gate.clone(), promoter).await?;
     let has_passed = trial.result.summary.state == State::Passed;
     if !has_passed && despite.is_none() {
-        return Err(Error::Gate(format!(
-            "{model} does not pass the gate of `{alias}`: {}{advice}; `lineate check model:{project}/{model}` shows the report",
-            trial.refusal()
+        return Err(Error::Gate(phrase!(
+            "{model} does not pass the gate of `{alias}`: {why}{advice}; {check} shows the report";
+            // These are texts of the report, which the ledger keeps.
+            why = Phrase::from_stored(&trial.refusal()),
+            advice = advice,
+            check = Action::check(format!("model:{project}/{model}"))
         )));
     }
     Ok(Some(TriedGate {
@@ -211,7 +217,7 @@ pub(crate) async fn pass(
 /// Why a promotion lacks its approval, and who can give one.
 struct MissingApproval {
     why: String,
-    remedy: String,
+    remedy: Phrase,
 }
 
 /// Returns the agent of the caller, and the approval that its promotion lacks. The state machine checks the same. Blocks.
@@ -228,11 +234,8 @@ fn missing_approval(
     let shown = |agent: &Hash| format!("`{}`", app.node().texts().shown_text(Commitment(*agent)));
     let mut names: Vec<String> = approvers.iter().take(NAMED_APPROVERS).map(shown).collect();
     names.extend((approvers.len() > NAMED_APPROVERS).then(|| "another approver".to_owned()));
-    let remedy = format!(
-        "ask {} to run `lineate approve model:{project}/{name}@v{} --for {alias}`",
-        names.join(" or "),
-        model.version
-    );
+    let approve = Action::approve(format!("model:{project}/{name}@v{}", model.version), alias);
+    let remedy = phrase!("ask {} to run {approve}", names.join(" or "); approve = approve);
     Ok((promoter, Some(MissingApproval { why, remedy })))
 }
 

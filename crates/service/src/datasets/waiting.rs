@@ -14,7 +14,7 @@ use lineate_node::{
     refresh::{Backlog, NeededRefreshes},
 };
 use lineate_training::{Error, RefreshWaiter, Result};
-use lineate_types::{Name, limits};
+use lineate_types::{Name, Problem, limits};
 use tokio::time::{sleep, timeout};
 
 use crate::{App, app::HeldSlots};
@@ -59,7 +59,7 @@ impl RefreshWaiter for ScheduleWaiter {
                 return Ok(());
             }
             let _waiting = app.waiting_slot(project.clone()).ok_or_else(|| {
-                Error::ResourceExhausted(format!(
+                Problem::busy(format!(
                     "too many training sets and previews wait for scheduled refreshes (limit {}); retry later",
                     limits::HEAVY_REQUESTS
                 ))

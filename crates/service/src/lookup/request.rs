@@ -91,10 +91,7 @@ fn check_reply_fits(plan: &LookupPlan, entities: usize) -> Result<()> {
     let least_bytes = || entities as u64 * least_row_bytes(&plan.service().output);
     let is_checked = (UNCHECKED_ENTITIES..=limits::LOOKUP_ENTITIES).contains(&entities);
     if is_checked && least_bytes() > 2 * limits::MESSAGE_BYTES as u64 {
-        return Err(Error::Busy(format!(
-            "the answer is too large for one message of {} bytes; use `GetFeaturesInPieces`, or split the lookup",
-            limits::MESSAGE_BYTES
-        )));
+        return Err(Error::AnswerTooLarge);
     }
     Ok(())
 }

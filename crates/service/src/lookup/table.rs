@@ -81,7 +81,7 @@ impl TableLookup {
         let model = planned.model.as_ref().map(|model| model.title.clone());
         let (service, at, alias) = (planned.service(), planned.time.past(), planned.alias.clone());
         let reply = request::answer(app, planned, keys, 0).await.map_err(|error| match error {
-            Error::Busy(_) => Error::Invalid("the answer is too large; send fewer entities".into()),
+            Error::AnswerTooLarge => Error::Invalid("the answer is too large; send fewer entities".into()),
             other => other,
         })?;
         let (schema, mut batches) = decode_ipc_stream(&reply.features, IpcLimits::FILE)?;

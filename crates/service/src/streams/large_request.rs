@@ -5,6 +5,7 @@ use std::{pin::pin, time::Duration};
 use bytes::BytesMut;
 use futures::{Stream, StreamExt, TryStreamExt};
 use lineate_proto::v1::Piece;
+use lineate_types::Problem;
 use prost::Name;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -27,7 +28,8 @@ pub(crate) async fn receive<Request: Name + Default>(
     pieces: impl Stream<Item = Result<Piece, Status>>,
     most_bytes: usize,
 ) -> Result<Option<Request>> {
-    let incomplete = || Error::Invalid("the request ended before its last piece; send it again".into());
+    let incomplete =
+        || Error::from(Problem::interrupted("the request ended before its last piece; send it again"));
     let failed =
         |status: Status| if status.code() == Code::Unavailable { unavailable(&status) } else { incomplete() };
     let (mut pieces, mut request) = (pin!(pieces), BytesMut::new());

@@ -14,7 +14,7 @@ use lineate_node::{Error as NodeError, Slot};
 use lineate_types::ErrorKind;
 use tonic::Status;
 
-use crate::{App, Error, Result, access::CLOSED_MEANWHILE};
+use crate::{App, Error, Result};
 
 pub use incoming::{Incoming, IncomingBatch};
 pub(crate) use large_request::receive;
@@ -41,11 +41,7 @@ impl From<RecordBatch> for RowStream {
 
 /// The error of a request whose stream of messages has failed with `Unavailable`.
 pub fn unavailable(status: &Status) -> Error {
-    match status.message().to_owned() {
-        why if why == CLOSED_MEANWHILE => Error::OutdatedCallers(why),
-        why if why == Error::Stopping.to_string() => Error::Stopping,
-        why => NodeError::Query { kind: ErrorKind::Unavailable, why }.into(),
-    }
+    NodeError::Query { kind: ErrorKind::Unavailable, why: status.message().to_owned() }.into()
 }
 
 /// Streams the batches that `read` hands over, as [`read_ahead`] does.

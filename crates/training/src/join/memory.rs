@@ -15,7 +15,7 @@ use lineate_segment::{
     row_bytes::{is_varying, least_row_bytes},
     run::RowSource,
 };
-use lineate_types::{BucketRange, ErrorKind, Pooling, TimestampUs, limits};
+use lineate_types::{BucketRange, Pooling, TimestampUs, limits};
 
 use super::schedule::COLUMNS_AHEAD;
 use crate::{Error, Result, worker::Worker};
@@ -293,10 +293,7 @@ impl Room {
 
     /// Whether a join that failed must be repeated in halves: this budget was exceeded, or that of a sweep for its maps.
     pub(super) fn needs_halves(&self, error: &Error) -> bool {
-        let is_sweep_full = matches!(
-            error,
-            Error::Node(lineate_node::Error::Query { kind: ErrorKind::ResourceExhausted, .. })
-        );
+        let is_sweep_full = matches!(error, Error::Node(lineate_node::Error::MapsTooLarge(_)));
         // A single label has no limit, and cannot be halved.
         self.is_exceeded() || (is_sweep_full && self.limit < usize::MAX)
     }

@@ -14,11 +14,13 @@ use datafusion::{
     error::{DataFusionError, Result as EngineResult},
     execution::memory_pool::{MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation},
 };
-use lineate_node::sql::BESIDE_OTHER_QUERIES;
 use sorts::SortHeadroomPool;
 
 use super::host::Host;
-use crate::protocol::{Call, Reply};
+use crate::{
+    error::BESIDE_OTHER_QUERIES,
+    protocol::{Call, Reply},
+};
 
 /// A step is one of so many parts of the pool. A query has one without asking.
 const STEPS: usize = 64;

@@ -13,6 +13,9 @@ use lineate_types::HasKind;
 
 impl From<lineate_aggregate::Error> for Error {
     fn from(error: lineate_aggregate::Error) -> Self {
-        Self::Query { kind: error.kind(), why: error.to_string() }
+        match error {
+            lineate_aggregate::Error::MapsTooLarge => Self::MapsTooLarge(error),
+            _ => Self::Query { kind: error.kind(), why: error.to_string() },
+        }
     }
 }

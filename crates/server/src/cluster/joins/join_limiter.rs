@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use lineate_service::{Error, Result};
+use lineate_service::Result;
+use lineate_types::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Limits running and queued joins. Clones share the limits.
@@ -32,7 +33,7 @@ impl JoinLimiter {
     /// The queue is full.
     pub(in crate::cluster) fn enqueue(&self) -> Result<QueuedJoin> {
         let slot = self.slots.clone().try_acquire_owned().map_err(|_| {
-            Error::Busy(format!(
+            Problem::busy(format!(
                 "this node joins parts of too many training sets for others (limit {}); retry later, or ask another node",
                 self.most
             ))
