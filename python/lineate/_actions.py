@@ -28,6 +28,7 @@ _CALLS = {
     "ingest_replacing": "store.ingest(..., replace=LOAD)",
     "replace_load": 'replace="$load"',
     "option_replace": "replace",
+    "option_strict": "strict=True",
     "option_again": "again=True",
     "option_allow_absent": "allow_absent=True",
     "keep_past": 'past="keep"',

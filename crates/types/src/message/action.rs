@@ -84,6 +84,7 @@ actions! {
         ingest_replacing() => "lineate ingest --replace LOAD";
         replace_load(load) => "--replace <load>";
         option_replace() => "--replace";
+        option_strict() => "--strict";
         option_again() => "--again";
         option_allow_absent() => "--allow-absent";
         keep_past() => "past: keep";
