@@ -124,6 +124,15 @@ impl Screen {
         Ok(Screened { kept, held: held.map(|(rows, _)| rows).filter(|rows| rows.num_rows() > 0), breaches })
     }
 
+    /// Like [`Self::next`], for rows that have no positions in a file. Leaves out the rows of erased keys.
+    pub(crate) fn next_copies(&mut self, rows: RecordBatch) -> Result<Screened> {
+        let rows = match &self.judged {
+            Some(view) => view.erased.leave_out(rows, &view.schema)?.0,
+            None => rows,
+        };
+        self.next(rows, &mut BooleanBufferBuilder::new(0))
+    }
+
     /// Screens rows that have no file, and refuses them if a rule says so. Passes the held ones on, and returns the others.
     ///
     /// # Errors
