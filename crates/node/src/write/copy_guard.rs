@@ -5,13 +5,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use lineate_bulk::copied::{self, CopiedLoad};
+use lineate_bulk::{
+    LoadCommit,
+    copied::{self, CopiedLoad},
+};
 use lineate_replica::{ErasedKeys, Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
-    Refusal,
+    LoadId, Refusal,
     catalog::watches::holds_rows_of,
-    command::{Advance, Command, ViewPosition},
+    command::{Advance, Command, Reply, ViewPosition},
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
@@ -40,6 +43,13 @@ pub struct CopyGuard {
     checked_up_to: TimestampUs,
     attempt: usize,
     attempt_began: Instant,
+}
+
+/// The first load of a command with copies.
+pub(super) struct CommittedCopies {
+    pub(super) load: LoadId,
+    pub(super) commit_time: TimestampUs,
+    pub(super) record: Hash,
 }
 
 impl CopyGuard {
@@ -96,8 +106,32 @@ impl CopyGuard {
         Ok(None)
     }
 
-    /// Commits a load without files. Returns its commit time and its record.
+    /// Commits copies of the rows that were stored up to a snapshot.
+    ///
+    /// # Errors
+    /// [`Refusal::PositionChanged`] if the copies are outdated.
     pub(super) async fn commit(
+        &mut self,
+        mut commit: LoadCommit,
+        snapshot: TimestampUs,
+    ) -> Result<CommittedCopies> {
+        // Copying to other nodes can take long, so pushes do not wait for it.
+        commit.copy_files(&self.replica).await?;
+        let copies: Vec<SegmentInfo> =
+            commit.loads.iter().flat_map(|load| load.rows.segments.clone()).collect();
+        let pending: Vec<PendingLoad<'_>> = commit.loads.iter_mut().map(PendingLoad::of).collect();
+        let _turns = self.catch_up(pending, copies, snapshot).await?;
+        let prepared = commit.prepare(&self.replica, &self.principal).await?;
+        let answered = prepared.commit(&self.replica, None, |command| self.guarded(command)).await?;
+        self.pause = None;
+        match answered.reply {
+            Reply::Loaded { load, commit_time, record } => Ok(CommittedCopies { load, commit_time, record }),
+            other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
+        }
+    }
+
+    /// Commits a load without files. Returns its commit time and its record.
+    pub(super) async fn commit_copied(
         &mut self,
         lease: &Lease,
         erased: &ErasedKeys,
@@ -110,7 +144,7 @@ impl CopyGuard {
         // Copying to other nodes can take long, so pushes do not wait for it.
         self.replica.commands.copy_files(lease, &all).await?;
         let pending = PendingLoad { lease, segments: &load.segments, copies: &mut load.copies };
-        let _turns = self.catch_up(pending, copies, load.from.up_to).await?;
+        let _turns = self.catch_up(vec![pending], copies, load.from.up_to).await?;
         let guarded = |command| self.guarded(command);
         let committed =
             copied::commit_as(&self.replica, &self.principal, lease, erased, load, guarded).await?;
@@ -125,7 +159,7 @@ impl CopyGuard {
     /// [`Refusal::PositionChanged`] if the copies are outdated.
     pub(super) async fn catch_up(
         &mut self,
-        pending: PendingLoad<'_>,
+        pending: Vec<PendingLoad<'_>>,
         copies: Vec<SegmentInfo>,
         snapshot: TimestampUs,
     ) -> Result<(WriteTurns, OwnedRwLockReadGuard<()>)> {
@@ -133,7 +167,7 @@ impl CopyGuard {
         self.checked_up_to = snapshot;
         // Most rows are checked before pushes wait.
         self.check(copies.clone()).await?;
-        let turns = complete_loads(&self.replica, &self.principal, vec![pending], Some(&self.to)).await?;
+        let turns = complete_loads(&self.replica, &self.principal, pending, Some(&self.to)).await?;
         self.pause_pushes();
         // This changes nothing, but follows the pushes that are in the log already.
         self.replica.commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;

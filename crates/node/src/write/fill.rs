@@ -143,7 +143,7 @@ pub(crate) async fn fill(
     cancellation.check()?;
     progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
     let load = CopiedLoad { view: to, from: FilledFrom { view, up_to }, segments, copies, logical, side };
-    let (commit_time, record) = guard.commit(&lease, &erased, load).await?;
+    let (commit_time, record) = guard.commit_copied(&lease, &erased, load).await?;
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 

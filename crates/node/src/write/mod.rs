@@ -15,6 +15,7 @@ mod load_report;
 pub(crate) mod moves;
 mod past;
 mod pauses;
+pub(crate) mod progress;
 mod push;
 mod recent_notices;
 mod release;

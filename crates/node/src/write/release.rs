@@ -10,21 +10,20 @@ use arrow::{
     datatypes::DataType as ArrowType,
 };
 use lineate_bulk::{
-    Doubt, Fate, HeldRows, RangeWriter, SegmentPool, TakeRows, Target, copied::CopiedLoad, with_side_rows,
+    Dating, Doubt, ErasedRows, Fate, HeldRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck,
+    StagedLoad, WrittenLoad,
 };
 use lineate_intake::{Intake, Notice, NoticeKind};
 use lineate_replica::{
-    Cancellation, ErasedEntities, Replica,
-    read::dating::{Dater, Sender},
+    Cancellation, ErasedKeys, Replica,
     rules::{self, Breaches, Rules},
 };
-use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
-use lineate_state::command::{CopiedRows, FilledFrom};
-use lineate_storage::blob::BlobStore;
+use lineate_segment::schema::ViewSchema;
+use lineate_state::command::{FilledFrom, LoadKind};
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
-use super::{CopyGuard, Versions, receivers};
+use super::{CopyGuard, Versions, copy_guard::CommittedCopies, progress::report_segments, receivers};
 use crate::{
     Error, Result,
     api::{FilledSource, OnProgress, Progress},
@@ -36,7 +35,6 @@ struct Release {
     held: HeldRows,
     intake: Intake,
     rules: Option<Arc<Rules>>,
-    erased: ErasedEntities,
     breaches: Breaches,
     /// The number of held rows that are [`Fate::Replaced`].
     replaced: u64,
@@ -57,32 +55,36 @@ pub(crate) async fn release(
 ) -> Result<(FilledSource, Vec<Notice>)> {
     let replica = &guard.replica;
     replica.commands.check_space()?;
-    let (erased, lease) = (replica.erased_keys().await?, replica.blobs.lease());
+    let erased = replica.erased_keys().await?;
     if erased.erasures().unfinished().next().is_some() {
         let why = "nothing was released, because rows are being erased; repeat it when that is done";
         return Err(lineate_state::Error::Conflict(why.to_owned()).into());
     }
-    let (from, of_view) = (versions.from.to_string(), erased.of_view(replica, &versions.to));
+    let (from, held) = (versions.from.to_string(), FilledFrom { view: versions.from.id, up_to });
+    let erasures = erased.erasures().begun();
     let mut notices = earlier_versions(replica, &versions.to);
-    let (worker, blobs) = (replica.clone(), replica.blobs.new_blobs(&lease));
-    let (report, stop) = (progress.clone(), cancellation.clone());
+    let (worker, report, stop) = (replica.clone(), progress.clone(), cancellation.clone());
     let writing = spawn_blocking(move || {
-        let mut release = Release::open(&worker, versions, up_to, of_view)?;
-        let load = release.write(&worker, &blobs, up_to, &report, &stop)?;
-        Ok::<_, Error>((load, release))
+        let mut release = Release::open(&worker, versions, up_to)?;
+        let written = release.write(&worker, &erased, &report, &stop)?;
+        Ok::<_, Error>((written, release))
     });
-    let (load, release) = writing.await??;
-    let rows = load.segments.iter().map(|segment| segment.rows).sum();
+    let (WrittenLoad { own, side, .. }, release) = writing.await??;
+    let rows = own.count();
     notices.retain(|_| rows > 0);
     notices.extend(release.notices());
-    notices.extend(super::RevivalPeriods::of(replica, &release.versions.to).notice(&load.segments));
+    notices.extend(super::RevivalPeriods::of(replica, &release.versions.to).notice(&own.segments));
     let source = FilledSource { from, rows, left_out: release.replaced, commit_time: None, record: None };
-    if load.side.is_none() {
-        return Ok((source, notices));
-    }
+    let Some(deletions) = side else { return Ok((source, notices)) };
+
     cancellation.check()?;
     progress(Progress { phase: "committing", ..Progress::default() });
-    let (commit_time, record) = guard.commit(&lease, &erased, load).await?;
+    let loads = vec![
+        StagedLoad::without_files(own, LoadKind::Release(held)),
+        StagedLoad::without_files(deletions, LoadKind::ReleaseDeletions(held)),
+    ];
+    let CommittedCopies { commit_time, record, .. } =
+        guard.commit(LoadCommit { loads, withdrawal: None, erasures }, up_to).await?;
     Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 
@@ -122,18 +124,12 @@ fn held_notice(message: String, rows: u64) -> Notice {
 
 impl Release {
     /// Blocks.
-    fn open(
-        replica: &Replica,
-        versions: Versions,
-        up_to: TimestampUs,
-        erased: ErasedEntities,
-    ) -> Result<Self> {
+    fn open(replica: &Replica, versions: Versions, up_to: TimestampUs) -> Result<Self> {
         let Versions { from, to } = &versions;
         Ok(Self {
             held: HeldRows::open(replica, from, to, up_to)?,
             intake: Intake::new(&ViewDefinition { sources: None, ..to.clone() }).with_rounding(false),
             rules: replica.rules_of(to)?,
-            erased,
             breaches: Breaches::default(),
             replaced: 0,
             undecided: BTreeMap::new(),
@@ -145,64 +141,41 @@ impl Release {
     fn write(
         &mut self,
         replica: &Replica,
-        blobs: &dyn BlobStore,
-        up_to: TimestampUs,
+        erased: &ErasedKeys,
         progress: &OnProgress,
         cancellation: &Cancellation,
-    ) -> Result<CopiedLoad> {
+    ) -> Result<WrittenLoad> {
         let Versions { from, to } = self.versions.clone();
-        let copies: Vec<ViewDefinition> =
-            replica.meta().catalog().copies_of(to.history).into_iter().cloned().collect();
-        let target_of =
-            |view: &ViewDefinition| Target { blobs, history: view.history, schema: ViewSchema::of(view) };
-        let (target, of_copies) = (target_of(&to), copies.iter().map(target_of).collect::<Vec<_>>());
-        let moving = Dater::of(replica, &to, &target.schema).filter(Dater::has_unique_ids);
-        let sending = (replica.commands.now(), Sender::Copy);
-        let ((segments, copied, logical), side) = with_side_rows(blobs, Some(&from), |mark| {
-            SegmentPool::run_with_copies(&target, &of_copies, SegmentPool::threads(), |pool, pools| {
-                let writers =
-                    pools.iter().zip(&of_copies).map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
-                let mut writer = RangeWriter::new(pool, &target.schema).with_copies(writers.collect());
-                let mut hasher = TableHasher::new(target.schema.arrow())?;
+        let policy = LoadPolicy {
+            erased: ErasedRows::LeaveOut(erased),
+            rules: RuleCheck::Releasing { held: &from },
+            // The rows were dated when they were held, but only now do they take the place of others.
+            dating: Dating::MoveEvents,
+        };
+        let on_rows = |done| {
+            progress(Progress { phase: "releasing", done, unit: "rows", ..Progress::default() });
+            cancellation.check()
+        };
+        let (written, ()) = LoadWriter::new(replica, &to, policy).write(
+            |sink| {
                 for range in self.held.steps(0..limits::BUCKETS)? {
-                    self.read(range, mark, &mut |rows| {
-                        // The rows were dated when they were held, but only now do they take the place of others.
-                        let rows = &match &moving {
-                            Some(dater) => dater.date(rows, |_| sending)?.apply(rows, &target.schema, 0)?.0,
-                            None => rows.clone(),
-                        };
-                        hasher.update(rows)?;
-                        writer.push(rows)?;
-                        progress(Progress {
-                            phase: "releasing",
-                            done: writer.rows(),
-                            unit: "rows",
-                            ..Progress::default()
-                        });
-                        cancellation.check()
-                    })?;
+                    self.read(range, sink, &on_rows)?;
                 }
-                writer.finish(|_| cancellation.check())?;
-                Ok(hasher.finish())
-            })
-        })?;
-        let copies = copies
-            .iter()
-            .zip(copied)
-            .map(|(copy, segments)| CopiedRows { view: copy.id, segments })
-            .collect();
-        Ok(CopiedLoad {
-            view: to.id,
-            from: FilledFrom { view: from.id, up_to },
-            segments,
-            copies,
-            logical,
-            side,
-        })
+                Ok(())
+            },
+            report_segments(progress, cancellation),
+        )?;
+        Ok(written)
     }
 
-    /// Passes the released rows of a range of buckets to `take`, and a tombstone for each row that is no longer held to `mark`.
-    fn read(&mut self, range: Range<u16>, mark: &mut TakeRows<'_>, take: &mut TakeRows<'_>) -> Result<()> {
+    /// Writes the released rows of a range of buckets, and a tombstone for each row that is no longer held. After each batch, `on_rows`
+    /// gets the number of all rows that are released so far.
+    fn read(
+        &mut self,
+        range: Range<u16>,
+        sink: &mut LoadSink<'_>,
+        on_rows: &dyn Fn(u64) -> Result<()>,
+    ) -> Result<()> {
         let (decisions, mut read) = (self.held.decide(range.clone())?, 0);
         let (held, schema) = (self.held.rows.clone(), ViewSchema::of(&self.versions.from));
         held.read(range, &(0..=schema.deleted()).collect::<Vec<_>>(), None, &mut |rows| {
@@ -226,9 +199,10 @@ impl Release {
             }
             read += rows.num_rows();
             for rows in [replaced, marked].iter().filter(|rows| rows.num_rows() > 0) {
-                mark(&tombstones(rows, &schema)?)?;
+                sink.writer.write_side(&tombstones(rows, &schema)?)?;
             }
-            take(&released)
+            sink.push(released)?;
+            on_rows(sink.writer.rows())
         })
     }
 
@@ -265,15 +239,10 @@ impl Release {
             named.map(|(name, source)| (name.as_str(), column(source.map(|source| source.as_str())), true));
         let named = named.chain(to.created_time.as_ref().map(|name| (name.as_str(), created, true)));
         let rows = self.intake.convert(&RecordBatch::try_from_iter_with_nullable(named)?, 0)?;
-        let (kept, marked) = match &self.rules {
-            None => (rows, held),
-            Some(rules) => {
-                let verdict = rules.judge(rows)?;
-                self.breaches.add(verdict.breaches, None);
-                (verdict.kept, rules::without(&held, &verdict.is_stopped)?)
-            }
-        };
-        Ok((self.erased.leave_out(kept, self.intake.schema())?.0, marked))
+        let Some(rules) = &self.rules else { return Ok((rows, held)) };
+        let verdict = rules.judge(rows)?;
+        self.breaches.add(verdict.breaches, None);
+        Ok((verdict.kept, rules::without(&held, &verdict.is_stopped)?))
     }
 }
 

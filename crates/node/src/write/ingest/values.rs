@@ -379,7 +379,7 @@ impl Loading<'_> {
         let of_held = held.iter().flat_map(|held| &held.segments);
         let copies: Vec<SegmentInfo> = written.segments.iter().chain(of_held).cloned().collect();
         commands.copy_files(&written.lease, &all_segments(&copies, &written.copies)).await?;
-        let _turns = guard.catch_up(written.pending(), copies, up_to).await?;
+        let _turns = guard.catch_up(vec![written.pending()], copies, up_to).await?;
         let mut texts = written.texts();
         texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));
         texts.extend(self.replaced.and_then(|rows| rows.note(self.replica)));

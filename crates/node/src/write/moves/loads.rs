@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use lineate_bulk::Target;
+use lineate_bulk::{StagedLoad, Target};
 use lineate_replica::{
     Cancellation, Replica,
     read::{HistoryRuns, ViewRows, WantedRows},
@@ -25,6 +25,12 @@ pub(crate) struct PendingLoad<'a> {
     pub(crate) lease: &'a Lease,
     pub(crate) segments: &'a [SegmentInfo],
     pub(crate) copies: &'a mut Vec<CopiedRows>,
+}
+
+impl<'a> PendingLoad<'a> {
+    pub(crate) fn of(load: &'a mut StagedLoad) -> Self {
+        Self { lease: &load.rows.lease, segments: &load.rows.segments, copies: &mut load.rows.copies }
+    }
 }
 
 /// A load and one of its copies.
