@@ -5,18 +5,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use lineate_bulk::{
-    LoadCommit,
-    copied::{self, CopiedLoad},
-};
-use lineate_replica::{ErasedKeys, Replica, read::TiedRows};
+use lineate_bulk::LoadCommit;
+use lineate_replica::{Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     LoadId, Refusal,
     catalog::watches::holds_rows_of,
     command::{Advance, Command, Reply, ViewPosition},
 };
-use lineate_storage::blob::Lease;
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::{sync::OwnedRwLockReadGuard, task::spawn_blocking};
 
@@ -128,28 +124,6 @@ impl CopyGuard {
             Reply::Loaded { load, commit_time, record } => Ok(CommittedCopies { load, commit_time, record }),
             other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
         }
-    }
-
-    /// Commits a load without files. Returns its commit time and its record.
-    pub(super) async fn commit_copied(
-        &mut self,
-        lease: &Lease,
-        erased: &ErasedKeys,
-        mut load: CopiedLoad,
-    ) -> Result<(TimestampUs, Hash)> {
-        let of_side = load.side.iter().flat_map(|side| &side.segments);
-        let copies: Vec<SegmentInfo> = load.segments.iter().chain(of_side).cloned().collect();
-        let by_other_keys = load.copies.iter().flat_map(|copy| &copy.segments);
-        let all: Vec<SegmentInfo> = copies.iter().chain(by_other_keys).cloned().collect();
-        // Copying to other nodes can take long, so pushes do not wait for it.
-        self.replica.commands.copy_files(lease, &all).await?;
-        let pending = PendingLoad { lease, segments: &load.segments, copies: &mut load.copies };
-        let _turns = self.catch_up(vec![pending], copies, load.from.up_to).await?;
-        let guarded = |command| self.guarded(command);
-        let committed =
-            copied::commit_as(&self.replica, &self.principal, lease, erased, load, guarded).await?;
-        self.finish();
-        Ok(committed)
     }
 
     /// Pauses the pushes, and checks what was written since the snapshot of some copies. Until the result is dropped, no correction is

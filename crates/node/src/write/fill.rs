@@ -32,8 +32,8 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Schema, TimestampMicrosecondType},
 };
 use lineate_bulk::{
-    CreatedTimes, RangeWriter, Screen, SegmentPool, SideRows, Target, copied::CopiedLoad, same_feature,
-    with_side_rows,
+    CreatedTimes, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck, Screen,
+    StagedLoad, WrittenLoad, same_feature,
 };
 use lineate_intake::Intake;
 use lineate_replica::{
@@ -42,26 +42,22 @@ use lineate_replica::{
         HistoryRuns, Snapshot, date_late_changes, dating::Dater, first_commits, late_changes,
         late_changes_of_migration, ranks_of,
     },
-    rules::Breaches,
 };
 use lineate_segment::{
     Rank,
     late_changes::LateChanges,
-    logical_hash::TableHasher,
     matcher::Visibility,
     merge::{Scan, ScannedKeys},
     run::{EncodedKeys, KeyRef, RowSource, RunKeys},
     schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ViewSchema},
-    segment::SegmentInfo,
     versions::RowOrder,
 };
 use lineate_state::{
-    command::{CopiedRows, FilledFrom, LoadKind},
+    command::{FilledFrom, LoadKind},
     meta::Meta,
 };
-use lineate_storage::blob::Lease;
 use lineate_types::{
-    BucketRange, ClockCorrections, Hash, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
+    BucketRange, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
 };
 
 pub(crate) use self::events::event_origins;
@@ -69,7 +65,7 @@ use self::{
     early_corrections::{EarlyCorrections, check_held_copies},
     events::{EventFill, Origins},
 };
-use super::{CopyGuard, ingest::without_created_time};
+use super::{CopyGuard, copy_guard::CommittedCopies, progress::report_segments};
 use crate::{
     Error, Result,
     api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
@@ -89,17 +85,12 @@ pub(crate) struct Versions {
     pub(crate) to: ViewDefinition,
 }
 
-/// The written rows.
-struct Rows {
-    /// The logical hash of the table of the rows, in run order.
-    logical: Hash,
-    rows: u64,
+/// What the reading of the earlier version has found.
+struct ReadRows {
     /// Rows that the version has already.
     left_out: u64,
     /// What was converted.
     notices: Vec<Notice>,
-    /// The same rows by second keys.
-    copies: Vec<CopiedRows>,
 }
 
 /// Fills a version with the rows of an earlier one, all or nothing, and returns what was converted. The snapshot is of both histories.
@@ -116,8 +107,8 @@ pub(crate) async fn fill(
 ) -> Result<(FilledSource, Vec<Notice>)> {
     let replica = &guard.replica;
     replica.commands.check_space()?;
-    let (view, up_to) = (versions.from.id, snapshot.at());
-    let (to, lease) = (versions.to.id, replica.blobs.lease());
+    let up_to = snapshot.at();
+    let kind = LoadKind::Fill(FilledFrom { view: versions.from.id, up_to });
     let from = versions.from.to_string();
     let total = replica
         .rows()
@@ -133,98 +124,34 @@ pub(crate) async fn fill(
         tokio::task::spawn_blocking(move || first_commits(&searched, &earlier, |at| at <= up_to)).await??;
     let held = screen.held.as_ref().map(|held| held.view.clone());
     let reader = Reader::new(versions, replica, &erased, held, kept);
-    let ((segments, written), side) =
-        write(replica, &lease, (reader, screen), snapshot, total, progress, cancellation).await?;
-    let Rows { logical, rows, left_out, notices, copies } = written;
-    let source = FilledSource { from, rows, left_out, commit_time: None, record: None };
-    if rows == 0 && side.is_none() {
+
+    let erasures = erased.erasures().begun();
+    let (report, stop) = (progress.clone(), cancellation.clone());
+    let writing = tokio::task::spawn_blocking(move || {
+        let policy = LoadPolicy {
+            // The earlier version can have rows that were known before an erasure, and stored after it.
+            erased: ErasedRows::LeaveOut(&erased),
+            rules: RuleCheck::OfCopies(screen),
+            // The reader gives each copy the time from which its original counted.
+            dating: Dating::Kept,
+        };
+        LoadWriter::new(&reader.replica, &reader.versions.to, policy).write(
+            |sink| reader.read_into(sink, &snapshot, total, &report, &stop),
+            report_segments(&report, &stop),
+        )
+    });
+    let (WrittenLoad { own, side, .. }, ReadRows { left_out, notices }) = writing.await??;
+    let source = FilledSource { from, rows: own.count(), left_out, commit_time: None, record: None };
+    if source.rows == 0 && side.is_none() {
         return Ok((source, notices));
     }
-    cancellation.check()?;
-    progress(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
-    let load = CopiedLoad { view: to, from: FilledFrom { view, up_to }, segments, copies, logical, side };
-    let (commit_time, record) = guard.commit_copied(&lease, &erased, load).await?;
-    Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
-}
 
-async fn write(
-    replica: &Replica,
-    lease: &Lease,
-    (reader, mut screen): (Reader, Screen),
-    snapshot: Snapshot,
-    total: Option<u64>,
-    progress: &OnProgress,
-    cancellation: &Cancellation,
-) -> Result<((Vec<SegmentInfo>, Rows), Option<SideRows>)> {
-    let (blobs, progress, cancellation) =
-        (replica.blobs.new_blobs(lease), progress.clone(), cancellation.clone());
-    let copies: Vec<ViewDefinition> =
-        replica.meta().catalog().copies_of(reader.versions.to.history).into_iter().cloned().collect();
-    let writing = tokio::task::spawn_blocking(move || {
-        let to = &reader.versions.to;
-        let schema = ViewSchema::of(to);
-        let target = Target { blobs: &blobs, history: to.history, schema: schema.clone() };
-        let of_copies: Vec<Target<'_>> = copies
-            .iter()
-            .map(|copy| Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) })
-            .collect();
-        with_side_rows(&blobs, reader.held.as_ref(), |hold| {
-            let (segments, copied, written) =
-                SegmentPool::run_with_copies(&target, &of_copies, SegmentPool::threads(), |pool, pools| {
-                    let writers =
-                        pools.iter().zip(&of_copies).map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
-                    let mut writer = RangeWriter::new(pool, &schema).with_copies(writers.collect());
-                    let mut hasher = TableHasher::new(schema.arrow())?;
-                    let (mut left_out, mut without_created, mut breaches) = (0, 0, Breaches::default());
-                    let mut of_erased = 0;
-                    for range in BucketRange::all() {
-                        left_out += reader.read(&snapshot, range, |batch| {
-                            cancellation.check()?;
-                            let mut check_and_hold = |held: &RecordBatch| -> Result<()> {
-                                check_held_copies(&reader, &snapshot, range, held)?;
-                                hold(held)
-                            };
-                            // The earlier version can have rows that were known before an erasure, and stored after it.
-                            let (batch, erased) = reader.own_erased.leave_out(batch.clone(), &schema)?;
-                            of_erased += erased;
-                            let batch = &screen.pass(batch, &mut breaches, &mut check_and_hold)?;
-                            without_created += without_created_time(&schema, batch);
-                            hasher.update(batch)?;
-                            writer.push(batch)?;
-                            let rows = writer.rows();
-                            progress(Progress {
-                                phase: "reading",
-                                done: rows + left_out,
-                                total,
-                                unit: "rows",
-                                rows,
-                            });
-                            Ok(())
-                        })?;
-                    }
-                    let rows = writer.rows();
-                    writer.finish(|written| {
-                        let (done, total) = (written.segments as u64, Some(written.of as u64));
-                        progress(Progress {
-                            phase: "sorting and storing",
-                            done,
-                            total,
-                            unit: "segments",
-                            rows: 0,
-                        });
-                        cancellation.check()
-                    })?;
-                    let mut notices =
-                        [reader.notices(without_created, rows), screen.notices(&breaches)].concat();
-                    notices.extend(reader.own_erased.notice(to, "", of_erased));
-                    Ok(Rows { logical: hasher.finish(), rows, left_out, notices, copies: Vec::new() })
-                })?;
-            let by_second_keys =
-                copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
-            Ok((segments, Rows { copies: by_second_keys.collect(), ..written }))
-        })
-    });
-    writing.await?
+    cancellation.check()?;
+    progress(Progress { phase: "committing", ..Progress::default() });
+    let loads = [own].into_iter().chain(side).map(|rows| StagedLoad::without_files(rows, kind)).collect();
+    let CommittedCopies { commit_time, record, .. } =
+        guard.commit(LoadCommit { loads, withdrawal: None, erasures }, up_to).await?;
+    Ok((FilledSource { commit_time: Some(commit_time), record: Some(record), ..source }, notices))
 }
 
 /// Reads rows of the earlier version as rows of the new one.
@@ -295,6 +222,34 @@ impl Reader {
             held,
             has_tied_events: AtomicBool::new(false),
         }
+    }
+
+    /// Passes all rows that the new version lacks to a sink. `total` is the number of rows of the earlier version. Blocks.
+    fn read_into(
+        &self,
+        sink: &mut LoadSink<'_>,
+        snapshot: &Snapshot,
+        total: Option<u64>,
+        progress: &OnProgress,
+        cancellation: &Cancellation,
+    ) -> Result<ReadRows> {
+        let mut left_out = 0;
+        for range in BucketRange::all() {
+            let left_out_of_range = self.read(snapshot, range, |batch| {
+                cancellation.check()?;
+                if let Some(held) = sink.push(batch.clone())?.held {
+                    check_held_copies(self, snapshot, range, &held)?;
+                }
+                let rows = sink.writer.rows();
+                progress(Progress { phase: "reading", done: rows + left_out, total, unit: "rows", rows });
+                Ok(())
+            })?;
+            left_out += left_out_of_range;
+        }
+        let mut notices = self.notices(sink.writer.counts().untimed, sink.writer.rows());
+        notices.extend(sink.writer.notices_of_rules(""));
+        notices.extend(sink.writer.notice_of_erased(""));
+        Ok(ReadRows { left_out, notices })
     }
 
     /// Reads the rows of a range of buckets as rows of the new version, and returns how many of them that has already.

@@ -38,7 +38,6 @@ use lineate_types::{
     EventIdentity, Hash, Past, Requester, SessionPosition, TimestampUs, ViewDefinition, ViewId,
 };
 
-pub(super) use self::files::without_created_time;
 pub(crate) use self::totals::warning_of_loaded_totals;
 pub(crate) use self::{all_loads::replace_all, plan::plan, values::ValueFill};
 use self::{

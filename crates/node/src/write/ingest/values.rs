@@ -32,8 +32,8 @@ use lineate_types::{
 use tokio::task::spawn_blocking;
 
 use super::{
-    Files, LoadedRows, Loading, Sources, Written, all_segments, files::notice_of_untimed,
-    without_created_time,
+    Files, LoadedRows, Loading, Sources, Written, all_segments,
+    files::{notice_of_untimed, without_created_time},
 };
 use crate::{
     Error, Result,
