@@ -14,10 +14,7 @@ use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::watches::BROKEN_RULES;
 use lineate_types::ViewDefinition;
 
-use crate::{
-    TakeRows,
-    held_rows::{MARKER, WriteOrder},
-};
+use crate::held_rows::{MARKER, WriteOrder};
 
 /// Decides about one batch after the other.
 #[derive(Default)]
@@ -131,32 +128,6 @@ impl Screen {
             None => rows,
         };
         self.next(rows, &mut BooleanBufferBuilder::new(0))
-    }
-
-    /// Screens rows that have no file, and refuses them if a rule says so. Passes the held ones on, and returns the others.
-    ///
-    /// # Errors
-    /// They are refused, or `hold` fails.
-    pub fn pass(
-        &mut self,
-        rows: RecordBatch,
-        breaches: &mut Breaches,
-        hold: &mut TakeRows<'_>,
-    ) -> Result<RecordBatch> {
-        let rows = match &self.judged {
-            Some(view) => view.erased.leave_out(rows, &view.schema)?.0,
-            None => rows,
-        };
-        let screened = self.next(rows, &mut BooleanBufferBuilder::new(0))?;
-        breaches.add(screened.breaches, None);
-        self.rules.iter().try_for_each(|rules| rules.check(breaches, true, ""))?;
-        screened.held.iter().try_for_each(hold)?;
-        Ok(screened.kept)
-    }
-
-    /// The notices about rows without a file.
-    pub fn notices(&self, breaches: &Breaches) -> Vec<lineate_intake::Notice> {
-        self.rules.iter().flat_map(|rules| rules.notices(breaches, "")).collect()
     }
 }
 

@@ -240,12 +240,11 @@ impl<'a> WritesHandle<'a> {
         let fill = ValueFill::new(self.node.inner.replica.clone(), self.uploads(), request, progress).await?;
         let Inner { replica, pauses, .. } = self.node.inner.as_ref();
         let mut guard = CopyGuard::new(replica, pauses, principal, fill.view(), fill.view());
-        let (node, requester, fill) = (self.node.clone(), Requester::from(principal), Arc::new(fill));
+        let (node, fill) = (self.node.clone(), Arc::new(fill));
         let filling = |cancellation: Cancellation| async move {
             loop {
                 let up_to = node.reads().snapshot(None, &[fill.view().history]).await?.at();
-                let outcome =
-                    fill.run(&mut guard, &node.inner.notices, &requester, up_to, &cancellation).await;
+                let outcome = fill.run(&mut guard, up_to, &cancellation).await;
                 if let Some(filled) = guard.settle(outcome)? {
                     return Ok::<_, Error>(filled);
                 }

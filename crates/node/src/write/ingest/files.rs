@@ -6,7 +6,7 @@ use arrow::{
     array::{Array, BooleanBufferBuilder, RecordBatch},
     buffer::BooleanBuffer,
 };
-use lineate_bulk::{RangeWriter, Screen, Screened, TakeRows};
+use lineate_bulk::{RangeWriter, Screen, Screened, StagedFile, TakeRows};
 use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
 use lineate_replica::{
     Cancellation, ErasedEntities,
@@ -176,6 +176,14 @@ impl Files<'_> {
     }
 }
 
+impl LoadedRows {
+    /// The files that these rows were read from, as the record of their load names them.
+    pub(super) fn staged_files(&self, read: &[&Source]) -> Vec<StagedFile> {
+        let files = read.iter().zip(&self.source_rows).zip(&self.read_as);
+        files.map(|((file, rows), read_as)| file.staged(*rows, read_as.clone())).collect()
+    }
+}
+
 impl Counted {
     fn add(&mut self, batch: Self) {
         self.breaches.add(batch.breaches, Some(self.read));
@@ -186,7 +194,7 @@ impl Counted {
 }
 
 /// The number of rows whose created time is null, if the view has created times.
-pub(in crate::write) fn without_created_time(schema: &ViewSchema, batch: &RecordBatch) -> u64 {
+fn without_created_time(schema: &ViewSchema, batch: &RecordBatch) -> u64 {
     let created = schema.created_time().and_then(|position| batch.columns().get(position));
     created.map_or(0, |created| created.null_count() as u64)
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use lineate_bulk::StagedFile;
 use lineate_intake::{ForeignFile, Intake, Reading};
 use lineate_replica::Replica;
 use lineate_state::command::SourceDraft;
@@ -161,6 +162,20 @@ impl Source {
     /// The BLAKE3 hash of its bytes.
     pub(super) fn hash(&self) -> Hash {
         self.upload.info.hash
+    }
+
+    /// The file in a load that has so many of its rows.
+    pub(super) fn staged(&self, rows: u64, read_as: Option<Vec<(String, String)>>) -> StagedFile {
+        StagedFile {
+            path: self.path.clone(),
+            physical: self.hash(),
+            identity: self.identity,
+            bytes: self.upload.info.bytes,
+            rows,
+            format: self.format.into(),
+            read_as,
+            load_name: None,
+        }
     }
 
     /// The file in a command, with the commitments to its path and its hash.

@@ -7,42 +7,33 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use lineate_bulk::{
-    RangeWriter, Screen, SegmentPool, SideRows, Target,
+    BatchOutcome, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RangeWriter, RuleCheck,
+    Screen, SegmentPool, SideRows, StagedLoad, Target, WrittenLoad,
     copied::{command_of, without_files},
-    with_side_rows,
 };
 use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::document::ContentHashes;
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     read::{MatchedValues, RowRange, ValueFiles, ViewRows},
-    rules::Breaches,
 };
-use lineate_segment::{
-    logical_hash::TableHasher, schema::ViewSchema, segment::SegmentInfo, versions::sort_keys,
-};
+use lineate_segment::{schema::ViewSchema, segment::SegmentInfo, versions::sort_keys};
 use lineate_state::{
     LoadId, Refusal,
-    command::{CopiedRows, FilledFrom, Load, Reply},
+    command::{FilledFrom, Load, LoadKind, Reply},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{
-    EventIdentity, Feature, Hash, Requester, TimestampUs, VersionedName, ViewDefinition, limits,
-};
+use lineate_types::{EventIdentity, Feature, Hash, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Files, LoadedRows, Loading, Sources, Written, all_segments,
-    files::{notice_of_untimed, without_created_time},
+    Files, LoadedRows, Loading, Sources, Written, all_segments, files::notice_of_untimed, sources::Source,
 };
 use crate::{
     Error, Result,
     api::{FilledValues, LoadWithOptions, OnProgress, Progress},
-    write::{CopyGuard, RecentNotices, Uploads, receivers},
+    write::{CopyGuard, Uploads, copy_guard::CommittedCopies, progress::report_segments, receivers},
 };
-
-/// The segments with the copied rows, those for second keys, and how the values were matched.
-type Copies = (Vec<SegmentInfo>, Vec<CopiedRows>, MatchedValues);
 
 /// A request to set features, with its files.
 pub(crate) struct ValueFill {
@@ -106,8 +97,6 @@ impl ValueFill {
     pub(crate) async fn run(
         self: &Arc<Self>,
         guard: &mut CopyGuard,
-        notices: &RecentNotices,
-        requester: &Requester,
         up_to: TimestampUs,
         cancellation: &Cancellation,
     ) -> Result<FilledValues> {
@@ -118,58 +107,41 @@ impl ValueFill {
         if erased.erasures().unfinished().next().is_some() {
             return Err(conflict(ERASING));
         }
-        let lease = replica.blobs.lease();
-        let (work, known, new_files, stop) =
-            (self.clone(), erased.clone(), lease.clone(), cancellation.clone());
+
+        let erasures = erased.erasures().begun();
+        let (work, stop) = (self.clone(), cancellation.clone());
         let writing = spawn_blocking(move || {
-            let (values, mut rows) = work.sort(&known, &stop)?;
-            let (copied, held) = work.copy(&values, &mut rows, up_to, &known, &new_files, &stop)?;
-            Ok::<_, Error>((values, rows, copied, held))
+            let (values, mut rows) = work.sort(&erased, &stop)?;
+            let (written, matched) = work.copy(&values, &mut rows.notices, up_to, &erased, &stop)?;
+            Ok::<_, Error>((values.features, rows, written, matched))
         });
-        let (values, mut rows, (segments, copies, matched), held) = writing.await??;
-        let mut filled = FilledValues {
+        let (features, mut rows, WrittenLoad { own, side, .. }, matched) = writing.await??;
+        let filled = FilledValues {
             view: view.to_string(),
-            features: values.features.clone(),
-            rows: segments.iter().map(|segment| segment.rows).sum::<u64>().min(matched.changed),
+            features,
+            rows: own.count().min(matched.changed),
             unchanged: matched.unchanged,
             unmatched: matched.unmatched,
             unmatched_examples: matched.examples,
             load: None,
             notices: std::mem::take(&mut rows.notices),
         };
-        if segments.is_empty() && held.is_none() {
+        if own.segments.is_empty() && side.is_none() {
             return Ok(filled);
         }
-        replica.written.add_new(&all_segments(&segments, &copies));
+
         cancellation.check()?;
-        let loading = Loading {
-            replica,
-            notices,
-            requester,
-            request,
-            replaced: None,
-            route: super::LoadRoute::Copies,
-            run,
-            erased,
-            progress,
-            cancellation,
-        };
-        let read = sources.files.iter().collect();
-        let written = Written {
-            view: view.id,
-            search: None,
-            read,
-            compared: &[],
-            again: true,
-            is_first: false,
-            lease,
-            segments,
-            copies,
-            rows,
-        };
-        filled.load = Some(loading.commit_copies(guard, written, held, up_to).await?);
-        guard.finish();
-        Ok(filled)
+        progress(Progress { phase: "committing", ..Progress::default() });
+        let from = FilledFrom { view: view.id, up_to };
+        let read: Vec<&Source> = sources.files.iter().collect();
+        let files = rows.staged_files(&read);
+        let own =
+            StagedLoad { rows: own, kind: LoadKind::Values(from), files, again: true, run, restates: false };
+        let held = side.map(|held| StagedLoad::without_files(held, LoadKind::Fill(from)));
+        let commit =
+            LoadCommit { loads: [own].into_iter().chain(held).collect(), withdrawal: None, erasures };
+        let CommittedCopies { load, commit_time, record } = commit_own_copies(guard, commit, up_to).await?;
+        Ok(FilledValues { load: Some((load, commit_time, record)), ..filled })
     }
 
     /// The view with only the columns that the first file has.
@@ -267,96 +239,67 @@ impl ValueFill {
         ))
     }
 
-    /// Writes the copies of the rows that get other values, and makes `loaded` describe them. Blocks.
+    /// Writes the copies of the rows that get other values, and adds the notices about them. Blocks.
     fn copy(
         &self,
         values: &SortedValues,
-        loaded: &mut LoadedRows,
+        notices: &mut Vec<Notice>,
         up_to: TimestampUs,
         erased: &ErasedKeys,
-        lease: &Lease,
         cancellation: &Cancellation,
-    ) -> Result<(Copies, Option<SideRows>)> {
+    ) -> Result<(WrittenLoad, MatchedValues)> {
         let Self { replica, view, progress, .. } = self;
-        let (mut screen, mut breaches) = (Screen::of(replica, view, erased)?, Breaches::default());
-        let held_view = screen.held.as_ref().map(|held| held.view.clone());
-        // First, so that the erased keys include those of the entities of these copies.
-        let by_second_keys: Vec<ViewDefinition> =
-            replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
-        let has_ids = view.features.iter().any(|feature| is_id(view, feature));
-        let (stored, erased) = (self.stored(up_to)?, erased.of_view(replica, view));
-        let (blobs, schema) = (replica.blobs.new_blobs(lease), ViewSchema::of(view));
-        let target = Target { blobs: &blobs, history: view.history, schema: schema.clone() };
-        let second_targets: Vec<Target<'_>> = by_second_keys
-            .iter()
-            .map(|copy| Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) })
-            .collect();
-        let ((own, copied, matched), held) = with_side_rows(&blobs, held_view.as_ref(), |hold| {
-            SegmentPool::run_with_copies(&target, &second_targets, SegmentPool::threads(), |pool, pools| {
-                let second_writers = pools
-                    .iter()
-                    .zip(&second_targets)
-                    .map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
-                let mut writer = RangeWriter::new(pool, &schema).with_copies(second_writers.collect());
-                let mut hasher = TableHasher::new(schema.arrow())?;
-                let (mut untimed, mut left_out) = (0, 0);
+        let policy = LoadPolicy {
+            // A new value can be the key of an erased person.
+            erased: ErasedRows::LeaveOut(erased),
+            rules: RuleCheck::OfCopies(Screen::of(replica, view, erased)?),
+            // A copy takes the place of its original, for all labels.
+            dating: Dating::Kept,
+        };
+        let (stored, schema) = (self.stored(up_to)?, ViewSchema::of(view));
+        LoadWriter::new(replica, view, policy).write(
+            |sink| {
                 let matched = values.files.fill(replica, &stored, |copies| {
-                    // A new value can be the key of an erased person.
-                    let (copies, of_erased) = erased.leave_out(copies, &schema)?;
-                    left_out += of_erased;
-                    if let Some((_, bytes)) = lineate_segment::row_bytes::first_too_long(&copies) {
-                        let most = limits::ROW_BYTES;
-                        return Err(Error::Invalid(format!(
-                            "a row would take {bytes} bytes with its new values; at most {most} are allowed"
-                        )));
-                    }
-                    let are_tied = screen.rules.is_some() && view.known_after().is_some() && has_ties(&copies, &schema)?;
-                    let planned = copies.num_rows();
-                    let copies = screen.pass(copies, &mut breaches, hold)?;
-                    // Without the stopped copies, the others could hide later versions or other events.
-                    if copies.num_rows() < planned && (has_ids || are_tied) {
-                        let broken: Vec<String> = screen.notices(&breaches).into_iter().map(|notice| notice.message).collect();
-                        return Err(Error::Invalid(format!(
-                            "nothing was filled, because the rules of {view} would stop some of the rows ({}); correct the values, or \
-                             leave out these rows",
-                            broken.join("; ")
-                        )));
-                    }
-                    if copies.num_rows() > 0 {
-                        untimed += without_created_time(&schema, &copies);
-                        hasher.update(&copies)?;
-                        writer.push(&copies)?;
-                    }
-                    progress(Progress {
-                        phase: "matching",
-                        done: writer.rows(),
-                        total: None,
-                        unit: "rows",
-                        rows: 0,
-                    });
+                    let outcome = sink.push(copies)?;
+                    self.check_copies(&outcome, sink, &schema)?;
+                    let done = sink.writer.rows();
+                    progress(Progress { phase: "matching", done, unit: "rows", ..Progress::default() });
                     cancellation.check()
                 })?;
-                writer.finish(|written| {
-                    let (done, total) = (written.segments as u64, Some(written.of as u64));
-                    progress(Progress {
-                        phase: "sorting and storing",
-                        done,
-                        total,
-                        unit: "segments",
-                        rows: 0,
-                    });
-                    cancellation.check()
-                })?;
-                loaded.logical = hasher.finish();
-                loaded.notices.extend(notice_of_untimed(&schema, "", untimed));
-                loaded.notices.extend(lineate_replica::notice_of_erased("", left_out));
-                loaded.notices.extend(screen.notices(&breaches));
+                let counts = sink.writer.counts();
+                notices.extend(notice_of_untimed(&schema, "", counts.untimed));
+                notices.extend(lineate_replica::notice_of_erased("", counts.erased));
+                notices.extend(sink.writer.notices_of_rules(""));
                 Ok(matched)
-            })
-        })?;
-        let copied =
-            by_second_keys.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
-        Ok(((own, copied.collect(), matched), held))
+            },
+            report_segments(progress, cancellation),
+        )
+    }
+
+    /// Refuses copies that have become too long, or of which the rules stop some that the others need.
+    fn check_copies(&self, copies: &BatchOutcome, sink: &LoadSink<'_>, schema: &ViewSchema) -> Result<()> {
+        let view = self.view.as_ref();
+        if let Some((_, bytes)) = lineate_segment::row_bytes::first_too_long(&copies.judged) {
+            let most = limits::ROW_BYTES;
+            return Err(Error::Invalid(format!(
+                "a row would take {bytes} bytes with its new values; at most {most} are allowed"
+            )));
+        }
+        if copies.kept.num_rows() == copies.judged.num_rows() {
+            return Ok(());
+        }
+        // Without the stopped copies, the others could hide later versions or other events.
+        let has_ids = view.features.iter().any(|feature| is_id(view, feature));
+        if has_ids || (view.known_after().is_some() && has_ties(&copies.judged, schema)?) {
+            let broken: Vec<String> =
+                sink.writer.notices_of_rules("").into_iter().map(|notice| notice.message).collect();
+            return Err(Error::Invalid(format!(
+                "nothing was filled, because the rules of {view} would stop some of the rows ({}); correct the values, or \
+                 leave out these rows",
+                broken.join("; ")
+            )));
+        }
+        Ok(())
     }
 
     fn stored(&self, up_to: TimestampUs) -> Result<ViewRows> {
@@ -412,6 +355,20 @@ impl Loading<'_> {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Commits copies of the rows that their own view had up to a time.
+pub(super) async fn commit_own_copies(
+    guard: &mut CopyGuard,
+    commit: LoadCommit,
+    up_to: TimestampUs,
+) -> Result<CommittedCopies> {
+    guard.commit(commit, up_to).await.map_err(|error| match error {
+        Error::Refused(Refusal::RowsErased) => conflict(ERASING),
+        // A second key was added or removed, so the guard begins another attempt.
+        Error::Refused(Refusal::CatalogChanged) => Error::Refused(Refusal::PositionChanged),
+        error => error,
+    })
 }
 
 fn is_id(view: &ViewDefinition, feature: &Feature) -> bool {
