@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lineate_bulk::StagedWithdrawal;
 use lineate_replica::Replica;
 use lineate_state::{
     LoadId,
-    command::{Command, Reply, Withdraw, WithdrawnRows},
+    command::{Command, Reply, Withdraw, WithdrawalKind, WithdrawnRows},
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
@@ -46,6 +47,11 @@ impl WithdrawRequest {
         let time = |commit_time: TimestampUs| replica.commands.clock_corrections().time_of(commit_time);
         let reason = if self.reason.is_empty() { String::new() } else { format!(": {}", self.reason) };
         format!("rows pushed from {} to {}{reason}", time(first), time(last)).into()
+    }
+
+    /// Its part of a commit.
+    pub(crate) fn stage(&self, replica: &Replica, kind: WithdrawalKind) -> StagedWithdrawal {
+        StagedWithdrawal { rows: self.rows.clone(), further_loads: None, kind, note: self.note(replica) }
     }
 
     pub(super) fn command(&self, note: Option<Hash>, replacement: Option<Command>) -> Result<Command> {

@@ -8,15 +8,14 @@ mod rivals;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use lineate_bulk::copied::command_of;
+use lineate_bulk::{LoadCommit, StagedLoad, StagedWithdrawal};
 use lineate_replica::{Cancellation, ErasedKeys, Replica, read::FILE_WITHDRAWAL_NOTE};
 use lineate_segment::versions::RowOrder;
 use lineate_state::{
     LoadId, Refusal,
     catalog::watches::holds_rows_of,
-    command::{Command, WithdrawnRows},
+    command::{Command, WithdrawalKind, WithdrawnRows},
 };
-use lineate_storage::blob::Lease;
 use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -78,9 +77,8 @@ pub(crate) struct FileWithdrawal {
 
 /// All that stays of a load. It is written, but not committed.
 struct PreparedRows {
-    withdrawal: WithdrawRequest,
-    remainders: Vec<Remainder>,
-    lease: Lease,
+    withdrawal: StagedWithdrawal,
+    remainders: Vec<StagedLoad>,
     /// Those of the view and of its held rows.
     histories: Vec<HistoryId>,
     newest: ViewDefinition,
@@ -136,7 +134,6 @@ impl FileWithdrawal {
 
     async fn attempt(&self, load: LoadId, file: RecordedFile, snapshot: TimestampUs) -> Result<()> {
         self.replica.commands.check_space()?;
-        // A finished erasure has removed its rows, and the state refuses the command after a further one.
         let erased = self.replica.erased_keys().await?;
         if erased.erasures().unfinished().next().is_some() {
             return Err(refusal("rows are being erased; repeat it when that is done"));
@@ -166,7 +163,6 @@ impl FileWithdrawal {
         let newest = newest.ok_or_else(|| refusal("the view of the load was removed"))?;
         let order = RowOrder::of(newest);
         let has_late_changes = loads.iter().any(|load| load.state.is_of_source.is_some());
-        let lease = replica.blobs.lease();
         let (mut remainders, mut searches) = (Vec::new(), Vec::new());
         for mut load in loads {
             let count = load.files.len();
@@ -181,7 +177,7 @@ impl FileWithdrawal {
                 continue;
             }
             let committed = load.state.commit_time;
-            let remainder = Remainder::write(replica, load, order, &lease, cancellation)?;
+            let remainder = Remainder::write(replica, load, order, cancellation)?;
             for search in RivalSearch::all_for(&remainder, &family) {
                 cancellation.check()?;
                 search.check(replica, committed, snapshot)?;
@@ -191,15 +187,15 @@ impl FileWithdrawal {
                 }
                 searches.push(search);
             }
-            remainders.push(remainder);
+            remainders.push(remainder.stage());
         }
         // The record instead of the path, which must stay erasable.
         let separator = if request.reason.is_empty() { "" } else { ": " };
         let reason = format!("{FILE_WITHDRAWAL_NOTE}{}{separator}{}", file.record, request.reason);
         Ok(PreparedRows {
-            withdrawal: WithdrawRequest { rows: WithdrawnRows::Load(id), reason },
+            withdrawal: WithdrawRequest { rows: WithdrawnRows::Load(id), reason }
+                .stage(replica, WithdrawalKind::File),
             remainders,
-            lease,
             histories: family.iter().map(|view| view.history).collect(),
             newest: newest.clone(),
             searches: Arc::new(searches),
@@ -209,25 +205,17 @@ impl FileWithdrawal {
 
     async fn commit(&self, prepared: PreparedRows, erased: &ErasedKeys) -> Result<()> {
         let Self { replica, pauses, principal, .. } = self;
-        let PreparedRows { withdrawal, mut remainders, lease, histories, newest, searches, snapshot } =
-            prepared;
-        let segments: Vec<_> = remainders.iter().flat_map(Remainder::all_segments).collect();
-        replica.written.add_new(&segments);
-        replica.commands.copy_files(&lease, &segments).await?;
-        let mut pending = Vec::new();
-        for remainder in &mut remainders {
-            pending.push(PendingLoad {
-                lease: &lease,
-                segments: &remainder.segments,
-                copies: &mut remainder.copies,
-            });
-        }
+        let PreparedRows { withdrawal, remainders, histories, newest, searches, snapshot } = prepared;
+        let mut commit = LoadCommit {
+            loads: remainders,
+            withdrawal: Some(withdrawal),
+            erasures: erased.erasures().begun(),
+        };
+        commit.copy_files(replica).await?;
         // Most rows are checked before writers wait.
         let checked = self.check_rivals(searches.clone(), snapshot).await?;
+        let pending: Vec<PendingLoad<'_>> = commit.loads.iter_mut().map(PendingLoad::of).collect();
         let turns = complete_loads(replica, principal, pending, Some(&newest)).await?;
-        let mut texts: Vec<Vec<u8>> = remainders.iter().flat_map(Remainder::texts).collect();
-        texts.push(withdrawal.note(replica));
-        let slices: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
 
         // The state has no condition for this command, so the lock keeps writers out. The pause lets pushes wait without a permit.
         let _pause = pauses.begin(histories.iter().copied().collect());
@@ -238,25 +226,17 @@ impl FileWithdrawal {
             // This changes nothing, but follows the writes that are in the log already.
             replica.commands.propose_in(term, principal, Command::Freeze(Vec::new())).await?;
             self.check_rivals(searches, checked).await?;
-            Ok::<_, Error>((committing, replica.commands.store_texts(principal, &slices).await?))
+            Ok::<_, Error>((committing, commit.prepare(replica, principal).await?))
         });
-        let (_committing, stored) = timeout(MAX_PAUSE, last_check)
+        let (_committing, command) = timeout(MAX_PAUSE, last_check)
             .await
             .map_err(|_| refusal("the writers of the view would have waited too long; repeat it"))??;
-        let stored = stored.knowing(erased.erasures().begun()).with(&lease);
-        let mut commitments = stored.commitments().to_vec().into_iter();
-        let mut loads = Vec::new();
-        for remainder in &remainders {
-            loads.push(remainder.command(&mut commitments)?);
-        }
-        let replacement = if loads.is_empty() { None } else { Some(command_of(loads)) };
-        let command = withdrawal.command(commitments.next(), replacement)?;
         turns.check(replica)?;
         // The lock does not cover what another leader has written.
         if replica.commands.status().term != term || have_lost_rows(replica, &histories, snapshot) {
             return Err(Error::Refused(Refusal::PositionChanged));
         }
-        replica.commands.propose_with_texts(stored, None, command).await.map(drop)
+        command.commit(replica, None, |unguarded| unguarded).await.map(drop)
     }
 
     /// Ends the attempt if a rival was committed after some time. Returns up to which time there is none.

@@ -7,27 +7,22 @@ use arrow::{
     compute::{filter_record_batch, interleave_record_batch},
     datatypes::{Int64Type, TimestampMicrosecondType},
 };
-use lineate_bulk::{RangeWriter, SegmentPool, Target};
-use lineate_ledger::document::ContentHashes;
+use lineate_bulk::{
+    Dating, ErasedRows, LoadPolicy, LoadSink, LoadWriter, RuleCheck, StagedFile, StagedLoad, WrittenRows,
+};
 use lineate_replica::{
     Cancellation, MemoryLimit, Replica,
     read::{RowRange, ViewRows},
 };
 use lineate_segment::{
-    logical_hash::TableHasher,
     schema::ViewSchema,
-    segment::SegmentInfo,
     versions::{RowOrder, has_late_changes},
 };
-use lineate_state::{
-    catalog::watches::holds_rows_of,
-    command::{CopiedRows, Load, SourceDraft},
-};
-use lineate_storage::blob::Lease;
-use lineate_types::{Hash, Revision, TimestampUs, ViewDefinition, limits};
+use lineate_state::{catalog::watches::holds_rows_of, command::LoadKind};
+use lineate_types::{Revision, TimestampUs, ViewDefinition, limits};
 
-use super::files::{RecordedFile, RecordedLoad, refusal};
-use crate::{Error, Result};
+use super::files::{RecordedLoad, refusal};
+use crate::Result;
 
 /// About so many bytes of rows are put back into the order of their files at a time. Each round reads the whole load.
 const ROUND_BYTES: usize = 256 * 1024 * 1024;
@@ -42,13 +37,11 @@ const ORDERED_HELD_ROWS: u64 = 500_000;
 /// The rows that stay of a load into one history. They are written, but not committed.
 pub(super) struct Remainder {
     /// With only the files that stay.
-    pub(super) load: RecordedLoad,
+    load: RecordedLoad,
     pub(super) view: ViewDefinition,
-    pub(super) segments: Vec<SegmentInfo>,
-    pub(super) copies: Vec<CopiedRows>,
+    pub(super) written: WrittenRows,
     /// How many rows each file still has.
     rows: Vec<u64>,
-    logical: Hash,
 }
 
 /// Reads the rows of some files of a load.
@@ -67,7 +60,6 @@ impl Remainder {
         replica: &Replica,
         load: RecordedLoad,
         order: RowOrder,
-        lease: &Lease,
         cancellation: &Cancellation,
     ) -> Result<Self> {
         let (history, committed) = (load.state.history, load.state.commit_time);
@@ -75,8 +67,6 @@ impl Remainder {
         let newest = versions.last().ok_or_else(|| refusal("the view of the load was removed"))?;
         let view = versions.iter().find(|view| view.id == load.state.view).unwrap_or(newest).clone();
         let order = if holds_rows_of(newest).is_some() { order } else { RowOrder::of(newest) };
-        let by_second_keys: Vec<ViewDefinition> =
-            replica.meta().catalog().copies_of(history).into_iter().cloned().collect();
 
         if holds_rows_of(&view).is_some()
             && load.files.iter().any(|file| file.ordinals.end > ORDERED_HELD_ROWS)
@@ -115,80 +105,41 @@ impl Remainder {
             ));
         }
 
-        let blobs = replica.blobs.new_blobs(lease);
-        let target = Target { blobs: &blobs, history, schema: schema.clone() };
-        let second_targets: Vec<Target<'_>> = by_second_keys
-            .iter()
-            .map(|copy| Target { blobs: &blobs, history: copy.history, schema: ViewSchema::of(copy) })
-            .collect();
-        let (segments, copied, (rows, logical)) =
-            SegmentPool::run_with_copies(&target, &second_targets, SegmentPool::threads(), |pool, pools| {
-                let second_writers = pools
-                    .iter()
-                    .zip(&second_targets)
-                    .map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
-                reader.copy(RangeWriter::new(pool, &schema).with_copies(second_writers.collect()))
-            })?;
-        let copies = by_second_keys
-            .iter()
-            .zip(copied)
-            .map(|(copy, segments)| CopiedRows { view: copy.id, segments })
-            .collect();
-        Ok(Self { load, view, segments, copies, rows, logical })
-    }
-
-    pub(super) fn all_segments(&self) -> Vec<SegmentInfo> {
-        self.segments.iter().chain(self.copies.iter().flat_map(|copy| &copy.segments)).cloned().collect()
-    }
-
-    /// The texts that its records commit to: the path and the hash of each file, and then the hash of the rows.
-    pub(super) fn texts(&self) -> Vec<Vec<u8>> {
-        let hashes = |hash: Hash| ContentHashes::new([hash]).encode();
-        let of_file = |file: &RecordedFile| {
-            [file.path.clone().into_bytes(), hashes(self.load.state.content_of(file.identity))]
+        let policy = LoadPolicy {
+            // A finished erasure has removed its rows, and the state refuses the command after a further one.
+            erased: ErasedRows::Absent,
+            // The view has accepted these rows before.
+            rules: RuleCheck::Skipped,
+            // The reader lets each copy state when its original became known.
+            dating: Dating::Kept,
         };
-        self.load.files.iter().flat_map(of_file).chain([hashes(self.logical)]).collect()
+        let (written, rows) = LoadWriter::new(replica, &view, policy)
+            .write(|sink| reader.copy(sink), |_| cancellation.check())?;
+        Ok(Self { load, view, written: written.own, rows })
     }
 
-    /// Returns its part of the command. Takes the commitments to [`Self::texts`].
-    pub(super) fn command(&self, commitments: &mut impl Iterator<Item = Hash>) -> Result<Load> {
-        let mut next =
-            || commitments.next().ok_or_else(|| Error::Internal("a text has no commitment".into()));
-        let mut name = self.load.state.name;
-        let mut sources = Vec::with_capacity(self.rows.len());
-        for (file, rows) in self.load.files.iter().zip(&self.rows) {
-            let physical = self.load.state.content_of(file.identity);
-            sources.push(SourceDraft {
-                physical,
-                bytes: file.content.bytes,
-                rows: *rows,
-                format: file.content.format.as_str().to_owned(),
-                path: next()?,
-                hashes: next()?,
-                read_as: file.read_as.clone(),
-                identity: (file.identity != physical).then_some(file.identity),
-                load_name: name.take(),
-            });
-        }
-        Ok(Load {
-            view: self.view.id,
-            sources,
-            again: true,
-            hashes: next()?,
-            segments: self.segments.clone(),
-            run: self.load.run,
-            filled_from: None,
-            restates: None,
-            kind: None,
-            copies: (!self.copies.is_empty()).then(|| self.copies.clone()),
-        })
+    /// Returns its load, with records of its own for the files that stay.
+    pub(super) fn stage(self) -> StagedLoad {
+        let RecordedLoad { state, run, files, .. } = self.load;
+        let mut name = state.name;
+        let files = files.into_iter().zip(self.rows).map(|(file, rows)| StagedFile {
+            path: file.path,
+            physical: state.content_of(file.identity),
+            identity: file.identity,
+            bytes: file.content.bytes,
+            rows,
+            format: file.content.format.as_str().to_owned(),
+            read_as: file.read_as,
+            load_name: name.take(),
+        });
+        let files = files.collect();
+        StagedLoad { rows: self.written, kind: LoadKind::Remainder, files, again: true, run, restates: false }
     }
 }
 
 impl RowReader<'_> {
-    /// Writes the rows in their first order, since an ordinal tells the file. Returns their number for each file, and their hash.
-    fn copy(&self, mut writer: RangeWriter<'_>) -> Result<(Vec<u64>, Hash)> {
-        let mut hasher = TableHasher::new(self.schema.arrow())?;
+    /// Writes the rows in their first order, since an ordinal tells the file. Returns their number for each file.
+    fn copy(&self, sink: &mut LoadSink<'_>) -> Result<Vec<u64>> {
         let mut counts = vec![0_u64; self.load.files.len()];
         let size = self.stored.statistics(&self.columns())?;
         let round_bytes = MemoryLimit::get().scale(ROUND_BYTES) as u64;
@@ -207,13 +158,10 @@ impl RowReader<'_> {
             for chunk in places.chunks(BATCH_ROWS) {
                 self.cancellation.check()?;
                 let indices: Vec<(usize, usize)> = chunk.iter().map(|(_, place)| *place).collect();
-                let rows = self.dated(&interleave_record_batch(&parts, &indices)?)?;
-                hasher.update(&rows)?;
-                writer.push(&rows)?;
+                sink.push(self.dated(&interleave_record_batch(&parts, &indices)?)?)?;
             }
         }
-        writer.finish(|_| self.cancellation.check())?;
-        Ok((counts, hasher.finish()))
+        Ok(counts)
     }
 
     /// The canonical columns, the commit time and the ordinal.

@@ -22,7 +22,7 @@ impl RivalSearch {
             // A release compares held rows with those of all histories.
             let is_held = holds_rows_of(&remainder.view).or(holds_rows_of(searched)).is_some();
             (is_held || searched.history == remainder.view.history).then(|| Self {
-                copies: remainder.segments.clone(),
+                copies: remainder.written.segments.clone(),
                 searched: searched.clone(),
                 // With a delay, a correction would pass for the first version, and reach earlier labels.
                 by_created_time: !is_held && searched.known_after().is_none(),
