@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use lineate_types::{ErrorKind, HasKind, Hash, Name, NodeRef, TimestampUs};
+use lineate_types::{Action, ErrorKind, HasKind, Hash, Name, NodeRef, Phrase, TimestampUs};
 
 use crate::{
     merkle::NodeIndex,
@@ -173,7 +173,7 @@ pub enum Error {
         /// The requested node.
         node: NodeRef,
         /// A suggestion that starts with a separator, or empty.
-        hint: String,
+        hint: Phrase,
     },
     /// The name has no project, and there are several projects.
     #[error("`{node}` needs a project; expected one of {}", list(.projects))]
@@ -230,6 +230,13 @@ impl HasKind for Error {
             Self::NotNextEntry { .. } | Self::CommitTimeRegressed { .. } => ErrorKind::Internal,
             Self::DuplicateRecord { .. } | Self::DuplicateName { .. } => ErrorKind::AlreadyExists,
             Self::MissingInput { .. } | Self::UnknownNode { .. } => ErrorKind::NotFound,
+        }
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::UnknownNode { hint, .. } => hint.actions().to_vec(),
+            _ => Vec::new(),
         }
     }
 }

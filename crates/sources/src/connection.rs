@@ -125,7 +125,8 @@ impl Connections {
             let known: Vec<&str> = usable().map(|connection| connection.name.as_str()).collect();
             let known = if known.is_empty() { String::new() } else { format!(", only {}", known.join(", ")) };
             return Err(format!(
-                "the server has no connection `{}` for project {project}{known}; add it to `connections` in the settings of each node",
+                "the server has no connection `{}` for project {project}{known}; add it to `connections` in the settings of each node, or to \
+                 those of `lineate.open`",
                 source.connection
             ));
         };

@@ -11,7 +11,7 @@ use lineate_state::{
     catalog::sources::{MessageFormat, Origin, Source},
     command::{KnownFile, SourceMode, SourceStep},
 };
-use lineate_types::{Name, Principal};
+use lineate_types::{Action, ErrorKind, Name, Phrase, Principal, Problem, phrase};
 use tokio::{
     sync::Notify,
     time::{sleep, timeout},
@@ -296,10 +296,13 @@ fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
     }
     match node.sources().stored(project, view)?.mode {
         SourceMode::Running => Ok(()),
-        SourceMode::Paused => Err(conflict(format!(
-            "the source of `{view}` is paused; `lineate source resume {view}` lets it go on"
+        SourceMode::Paused => Err(conflict(phrase!(
+            "the source of `{view}` is paused; {resume} lets it go on";
+            resume = Action::resume_source(view)
         ))),
-        SourceMode::Stopped(why) => Err(conflict(format!("the source of `{view}` is stopped: {why}"))),
+        SourceMode::Stopped(why) => Err(conflict(
+            phrase!("the source of `{view}` is stopped: {why}"; why = Phrase::from_stored(&why)),
+        )),
     }
 }
 
@@ -307,7 +310,9 @@ fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
 async fn until_retrying(node: &Node, project: &Name, view: &Name) -> Error {
     loop {
         if let Some((why, _)) = node.sources().observation(project, view).and_then(|seen| seen.failure) {
-            return conflict(format!("the source of `{view}` is retrying: {why}"));
+            return conflict(
+                phrase!("the source of `{view}` is retrying: {why}"; why = Phrase::from_stored(&why)),
+            );
         }
         sleep(WAIT_PAUSE).await;
     }
@@ -319,6 +324,6 @@ fn rejected_files(node: &Node, project: &Name, view: &Name) -> Vec<(lineate_type
     files.filter(|(_, file)| file.is_rejected).map(|(path, file)| (*path, *file)).collect()
 }
 
-fn conflict(why: String) -> Error {
-    lineate_state::Error::Conflict(why).into()
+fn conflict(why: impl Into<Phrase>) -> Error {
+    Problem::new(ErrorKind::Conflict, why).into()
 }

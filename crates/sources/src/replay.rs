@@ -8,7 +8,7 @@ use lineate_node::{
     sources::SourceFile,
 };
 use lineate_state::catalog::sources::{Changes, Origin, Source};
-use lineate_types::{Name, Principal, TimestampUs};
+use lineate_types::{Action, ErrorKind, Name, Phrase, Principal, Problem, TimestampUs, phrase};
 use tokio::time::timeout;
 
 use crate::{
@@ -78,8 +78,9 @@ impl Sources {
         let Task { node, project, view, .. } = task;
         let source = node.sources().stored(project, view)?.source;
         let mut waiting = pin!(self.wait(node, project, view));
-        let mut outcome =
-            Err(refusal(&format!("its source is behind; run `lineate source wait {view}` first")));
+        let mut outcome = Err(refusal(
+            phrase!("its source is behind; run {wait} first"; wait = Action::wait_for_source(view)),
+        ));
         for _ in 0..WAITS {
             progress(Progress { phase: "waiting for the source", ..Progress::default() });
             if let Ok(waited) = timeout(WAIT_PAUSE, waiting.as_mut()).await {
@@ -87,7 +88,8 @@ impl Sources {
                 break;
             }
             if let Some((why, _)) = node.sources().observation(project, view).and_then(|seen| seen.failure) {
-                outcome = Err(refusal(&format!("its source is retrying: {why}")));
+                outcome =
+                    Err(refusal(phrase!("its source is retrying: {why}"; why = Phrase::from_stored(&why))));
                 break;
             }
         }
@@ -199,7 +201,7 @@ async fn read_files(
         let mut sink = task.node.writes().upload().await?;
         let outcome = place.download(listed, &mut sink).await.map_err(failed)?;
         if outcome == DownloadOutcome::Outdated {
-            return Err(refusal(&format!("`{}` has changed meanwhile; repeat it", listed.path)));
+            return Err(refusal(format!("`{}` has changed meanwhile; repeat it", listed.path)));
         }
         let uploaded = sink.finish().await?;
         let upload = task.node.writes().uploads().take(uploaded.id)?;
@@ -224,9 +226,9 @@ async fn read_files(
 
 fn unreadable(task: &Task, failure: Failure) -> Error {
     let (Failure::Outage(why) | Failure::Stop(why)) = failure else { return Error::Cancelled };
-    refusal(&format!("its source cannot be read: {}", task.without_secrets(&why)))
+    refusal(format!("its source cannot be read: {}", task.without_secrets(&why)))
 }
 
-fn refusal(why: &str) -> Error {
-    lineate_state::Error::Conflict(format!("the view was not replayed, because {why}")).into()
+fn refusal(why: impl Into<Phrase>) -> Error {
+    Problem::new(ErrorKind::Conflict, phrase!("the view was not replayed, because {why}"; why = why)).into()
 }

@@ -8,9 +8,9 @@ use lineate_node::{
     ServicePlan,
     api::{Notice, NoticeKind},
 };
-use lineate_types::FileOptions;
+use lineate_types::{Action, FileOptions, Problem, phrase};
 
-use crate::{Error, Result, columns::spine_intake};
+use crate::{Result, columns::spine_intake};
 
 /// The column that is chosen if the labels have it.
 const USUAL: &str = "event_timestamp";
@@ -36,11 +36,12 @@ pub(crate) fn choose(
         return Ok((USUAL.to_owned(), None));
     }
     let [only] = found[..] else {
-        return Err(Error::Invalid(format!(
+        return Err(Problem::invalid(phrase!(
             "the labels have no `{USUAL}`, and several columns are named like the event time of a view: `{}`; select \
-             the time of each label with `--time`",
-            found.join("`, `")
-        )));
+             the time of each label with {option}",
+            found.join("`, `");
+            option = Action::option_time()
+        )).into());
     };
     // With two times, one is often that of the outcome. Joining at it would leak the future.
     let schema =
@@ -51,11 +52,12 @@ pub(crate) fn choose(
     if let Some(other) =
         schema.fields().iter().find(|field| field.name() != only && is_time(field.data_type()))
     {
-        return Err(Error::Invalid(format!(
+        return Err(Problem::invalid(phrase!(
             "the labels have no `{USUAL}`, and both `{only}` and `{}` have times; select the time at which each \
-             prediction is made with `--time`",
-            other.name()
-        )));
+             prediction is made with {option}",
+            other.name();
+            option = Action::option_time()
+        )).into());
     }
     let notice = Notice {
         kind: NoticeKind::Renamed,

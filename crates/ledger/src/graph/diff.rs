@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use lineate_types::{Hash, Name, NodeRef, limits};
+use lineate_types::{Hash, Name, NodeRef, Phrase, limits};
 
 use super::{Graph, Node, Slot, WalkOptions, Walker};
 use crate::{Error, Result, record::Kind};
@@ -86,7 +86,7 @@ impl Differ {
     pub fn begin(graph: &Graph, a: Hash, b: Hash) -> Result<Self> {
         let find = |id: Hash| {
             let found = graph.slot(&id).map(|slot| (slot, graph.node_at(slot)));
-            found.ok_or_else(|| Error::UnknownNode { node: NodeRef::Id(id), hint: String::new() })
+            found.ok_or_else(|| Error::UnknownNode { node: NodeRef::Id(id), hint: Phrase::default() })
         };
         let ((slot_a, a), (slot_b, b)) = (find(a)?, find(b)?);
         let walk = |id: Hash| {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{Hash, HashPrefix, Name, NodeKind, NodeRef, VersionedName, limits};
+use lineate_types::{
+    Action, Hash, HashPrefix, Name, NodeKind, NodeRef, Phrase, VersionedName, limits, phrase,
+};
 
 use super::{At, Direction, Graph, Node, Slot, titles::of_version};
 use crate::{Error, Result, index::Prefixed, record::Role};
@@ -164,8 +166,8 @@ impl Graph {
             let known: Vec<&str> =
                 known.take(limits::AMBIGUOUS_IDS).map(|(known, _)| known.as_str()).collect();
             let hint = match known.as_slice() {
-                [] => "; the model has no alias, create one with `lineate model promote`".to_owned(),
-                known => format!("; the aliases of the model are {}", known.join(", ")),
+                [] => phrase!("; the model has no alias, create one with {promote}"; promote = Action::command_promote()),
+                known => phrase!("; the aliases of the model are {}", known.join(", ")),
             };
             unknown(node, hint)
         })
@@ -181,7 +183,7 @@ impl Graph {
         let NodeRef::Named { kind, project, name } = node else { return Err(unknown(node, String::new())) };
         if *kind == NodeKind::Source {
             let hint = "; find a file by its hash, as source:b3:HEX with the output of `b3sum`";
-            return Err(unknown(node, hint.to_owned()));
+            return Err(unknown(node, hint));
         }
         let project = match project.as_ref().or(default_project) {
             Some(project) => project.clone(),
@@ -254,6 +256,6 @@ impl Graph {
     }
 }
 
-fn unknown(node: &NodeRef, hint: String) -> Error {
-    Error::UnknownNode { node: node.clone(), hint }
+fn unknown(node: &NodeRef, hint: impl Into<Phrase>) -> Error {
+    Error::UnknownNode { node: node.clone(), hint: hint.into() }
 }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use lineate_types::{Hash, NodeRef, TimestampUs, limits};
+use lineate_types::{Hash, NodeRef, Phrase, TimestampUs, limits};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -381,7 +381,7 @@ impl Walker {
     pub fn starting_at(mut self, graph: &Graph, is_wanted: impl Fn(&Node) -> bool) -> Result<Self> {
         self.starts.retain(|start| is_wanted(&graph.node_at(*start)));
         match self.starts.is_empty() {
-            true => Err(Error::UnknownNode { node: NodeRef::Id(self.cursor.start), hint: String::new() }),
+            true => Err(Error::UnknownNode { node: NodeRef::Id(self.cursor.start), hint: Phrase::default() }),
             false => Ok(self),
         }
     }

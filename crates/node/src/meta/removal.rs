@@ -18,7 +18,9 @@ use lineate_state::{
     meta::{DatasetState, Meta, ModelState},
     rows::History,
 };
-use lineate_types::{ErrorKind, HasKind, Hash, HistoryId, Name, NodeKind, NodeRef, Requester};
+use lineate_types::{
+    Action, ErrorKind, HasKind, Hash, HistoryId, Name, NodeKind, NodeRef, Phrase, Problem, Requester, phrase,
+};
 use tokio::time::timeout;
 
 use crate::{
@@ -117,23 +119,31 @@ fn with_advice(replica: &Replica, wanted: &Removable, scope: Scope<'_>, error: E
     if matches!(scope, Scope::WithUsers { .. }) || passes(Scope::Named) {
         return error;
     }
-    let mut advice = String::new();
+    let mut advice = Phrase::default();
     if passes(Scope::WithUsers { confirmed: &[] }) {
-        advice += "; `--cascade` removes them, too";
+        advice.push(phrase!("; {option} removes them, too"; option = Action::option_cascade()));
     }
     if let Removable::Node(node @ NodeRef::Named { kind: NodeKind::Service, .. }) = wanted
         && super::retirement::retirable(replica, node).is_ok()
     {
-        advice +=
-            &format!("; `lineate retire {node}` stops the service, and keeps its training sets and models");
+        advice.push(phrase!(
+            "; {retire} stops the service, and keeps its training sets and models";
+            retire = Action::retire(node)
+        ));
     }
     if let Removable::Node(node) = wanted
         && Plan::of(replica, &Removable::RowsOf(node.clone()), Scope::Named)
             .is_ok_and(|plan| plan.check(replica).is_ok())
     {
-        advice += "; `--rows-only` removes its rows, and keeps its record and its models";
+        advice.push(phrase!(
+            "; {option} removes its rows, and keeps its record and its models";
+            option = Action::option_rows_only()
+        ));
     }
-    if advice.is_empty() { error } else { Error::State(StateError::Conflict(format!("{error}{advice}"))) }
+    if advice.is_empty() {
+        return error;
+    }
+    Problem::new(ErrorKind::Conflict, Phrase::join([error.phrase(), advice], "")).into()
 }
 
 /// Removes versions, an alias, an entity or a project, and records the removal with its reason. The ledger keeps their records, and their

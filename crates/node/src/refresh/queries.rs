@@ -14,7 +14,9 @@ use lineate_state::{
         authored::{Definitions, QueryColumn, QueryPlan},
     },
 };
-use lineate_types::{DataType, ErrorKind, HasKind, Name, Revision, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{
+    DataType, ErrorKind, HasKind, Name, Problem, Revision, TimestampUs, ViewDefinition, ViewId,
+};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
@@ -160,7 +162,7 @@ fn feature_type(field: &Field, keeps_unsigned: bool) -> Option<DataType> {
 /// Only a mistake in the query is one in the definition. After other errors, the same file can be applied again.
 fn state_error(error: Error) -> StateError {
     match error.kind() {
-        ErrorKind::Invalid | ErrorKind::NotFound => StateError::Invalid(error.to_string()),
+        ErrorKind::Invalid | ErrorKind::NotFound => Problem::invalid(error.phrase()).into(),
         kind => {
             lineate_state::Refusal::Other { kind: kind.as_str().into(), message: error.to_string() }.into()
         }

@@ -28,10 +28,10 @@ use datafusion::{
     },
 };
 use function::Function;
-use lineate_types::Revision;
+use lineate_types::{Action, Problem, Revision, phrase};
 
 use crate::{
-    Error, Result,
+    Result,
     walk::{visit_expressions, visit_expressions_mut},
 };
 
@@ -61,9 +61,11 @@ pub(crate) fn rewrite(tree: &mut (impl Visit + VisitMut), revision: Revision) ->
     let is_checker = revision == Revision::CHECKER;
     if !revision.has_added_sql() && !is_checker {
         return find(&*tree, added_name).map_or(Ok(()), |name| {
-            Err(Error::Invalid(format!(
-                "`{name}` needs revision 4, but the definition has revision {revision}; run `lineate apply --upgrade`"
-            )))
+            Err(Problem::invalid(phrase!(
+                "`{name}` needs revision 4, but the definition has revision {revision}; run {upgrade}";
+                upgrade = Action::apply_upgrade()
+            ))
+            .into())
         });
     }
     let replace = |part: &mut Expr| match rewrites::replace(part) {

@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use lineate_consensus::GroupStatus;
 use lineate_state::{catalog::Revising, meta::Meta, rows::Rows};
-use lineate_types::{Hash, Principal, RunRef, ViewDefinition};
+use lineate_types::{Action, ErrorKind, Hash, Principal, Problem, RunRef, ViewDefinition, phrase};
 
 pub use apply::access::CurrentCallers;
 pub(crate) use apply::hashed_state::HashedState;
@@ -57,7 +57,7 @@ pub(crate) use propose::commands::Commands;
 pub use working_level::WorkingLevel;
 
 use crate::{
-    Error, Result,
+    Result,
     blobs::{Blobs, KeptFiles},
     event_turns::EventTurns,
     expressions::CompileExpression,
@@ -155,7 +155,14 @@ impl Replica {
         match wanted {
             RunRef::Node(node) => Ok(meta.resolve(node)?.id),
             RunRef::Uuid(uuid) => meta.ledger().run_of_uuid(uuid).ok_or_else(|| {
-                Error::NotFound(format!("run {wanted} does not exist; `lineate run start` records one"))
+                Problem::new(
+                    ErrorKind::NotFound,
+                    phrase!(
+                        "run {wanted} does not exist; {start} records one";
+                        start = Action::command_start_run()
+                    ),
+                )
+                .into()
             }),
         }
     }

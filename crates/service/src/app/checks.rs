@@ -115,7 +115,7 @@ impl App {
         let own = sources.iter().rev().find(|source| self.may_see(source));
         own.map(|source| NodeRef::Id(source.id)).ok_or_else(|| {
             let hint = lineate_ledger::Error::UNKNOWN_FILE.to_owned();
-            lineate_ledger::Error::UnknownNode { node: wanted.clone(), hint }.into()
+            lineate_ledger::Error::UnknownNode { node: wanted.clone(), hint: hint.into() }.into()
         })
     }
 

@@ -8,7 +8,7 @@ use lineate_state::{
     },
     command::{Command, Define},
 };
-use lineate_types::Name;
+use lineate_types::{Action, Name, Problem, phrase};
 
 use crate::{
     App, Error, Result,
@@ -29,9 +29,11 @@ pub(super) fn parse_name<'n>(app: &App, node: &'n str) -> Result<(&'n str, Name,
 pub(crate) async fn remove(app: &App, request: RemoveRequest) -> Result<Removal> {
     let RemoveRequest { node, plan, reason, position, .. } = request;
     if let Some((_, view)) = node.split_once("source:") {
-        return Err(Error::Invalid(format!(
-            "a source and its check belong to their view; apply the view without `source`, or run `lineate source pause {view}`"
-        )));
+        return Err(Problem::invalid(phrase!(
+            "a source and its check belong to their view; apply the view without `source`, or run {pause}";
+            pause = Action::pause_source(view)
+        ))
+        .into());
     }
     let (kind, project, shown) = parse_name(app, &node)?;
     let name = if kind == "monitor" { format!("model:{shown}") } else { shown.to_owned() };

@@ -6,7 +6,7 @@ use lineate_node::{Removable, RemovedNodes, RetiredServices, api::OnProgress};
 use lineate_proto::v1::{
     Removal, RemoveEvent, RemoveRequest, RetireRequest, Retirement, remove_event::Event,
 };
-use lineate_types::Name;
+use lineate_types::{Action, Name, Problem, phrase};
 
 use crate::{
     App, Error, Result, blocking, checks,
@@ -72,9 +72,12 @@ async fn run(app: &App, request: RemoveRequest, progress: OnProgress) -> Result<
             Removable::Project(name)
         }
         Some(("rows", _)) if cascade => {
-            return Err(Error::Invalid(
-                "`--rows-only` keeps the models, so it cannot be combined with `--cascade`".into(),
-            ));
+            return Err(Problem::invalid(phrase!(
+                "{rows_only} keeps the models, so it cannot be combined with {cascade}";
+                rows_only = Action::option_rows_only(),
+                cascade = Action::option_cascade()
+            ))
+            .into());
         }
         Some(("rows", dataset)) => Removable::RowsOf(app.own_node(&parse::node(dataset)?)?),
         Some(("entity", name)) => {

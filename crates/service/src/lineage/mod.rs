@@ -81,7 +81,7 @@ fn named(app: &App, text: &str) -> Result<NodeRef> {
         Some(agent) => Ok(NodeRef::Id(agent)),
         None => {
             let hint = "; it caused no record, or its name was erased".to_owned();
-            Err(lineate_ledger::Error::UnknownNode { node, hint }.into())
+            Err(lineate_ledger::Error::UnknownNode { node, hint: hint.into() }.into())
         }
     }
 }

@@ -11,7 +11,7 @@ use lineate_node::{
 use lineate_proto::v1::{self, PushAck, notice::Kind};
 use lineate_state::Refusal;
 use lineate_types::{
-    Fingerprint, HasKind, Hash, Name, SessionPosition, VersionedName, ViewDefinition, limits,
+    Fingerprint, HasKind, Hash, Name, Problem, SessionPosition, VersionedName, ViewDefinition, limits, phrase,
 };
 
 use super::{governed, sourced};
@@ -221,8 +221,8 @@ pub async fn write_all(app: &App, pusher: &Pusher, incoming: &mut Incoming) -> R
     writing.map_err(|error| match written {
         0 => error,
         _ => {
-            let why = format!("{error}; {written} rows before that were written");
-            lineate_node::Error::Query { kind: error.kind(), why }.into()
+            let why = phrase!("{why}; {written} rows before that were written"; why = error.phrase());
+            Problem::new(error.kind(), why).into()
         }
     })?;
     Ok(written)

@@ -232,6 +232,7 @@ impl<'a> SourceWriter<'a> {
         }
         match error {
             Error::Segment(error) => error.kind() == ErrorKind::Invalid || is_beyond_limit(error),
+            Error::Problem(problem) => problem.kind() == ErrorKind::Invalid,
             Error::Invalid(_) | Error::EarlierVersion { .. } => true,
             _ => false,
         }

@@ -13,7 +13,8 @@ use lineate_state::{
     command::{SpineDraft, TargetDraft},
 };
 use lineate_types::{
-    KeyMapping, Name, ServiceDefinition, ServiceFeature, TimestampUs, VersionedName, ViewDefinition, limits,
+    Action, KeyMapping, Name, Problem, ServiceDefinition, ServiceFeature, TimestampUs, VersionedName,
+    ViewDefinition, limits, phrase,
 };
 
 use super::{Target, Targets};
@@ -48,9 +49,11 @@ impl Targets {
             return Err(Error::Invalid(format!("there are {count} targets, but the limit is {limit}")));
         }
         if self.columns.is_empty() && self.complete_until.is_some() {
-            return Err(Error::Invalid(
-                "`--complete-until` is about targets; name one, or leave it out".to_owned(),
-            ));
+            return Err(Problem::invalid(phrase!(
+                "{option} is about targets; name one, or leave it out";
+                option = Action::option_complete_until()
+            ))
+            .into());
         }
         let mut names: BTreeSet<&str> =
             service.output.fields().iter().map(|field| field.name().as_str()).collect();
@@ -183,10 +186,12 @@ impl TargetPlan {
     pub(crate) fn end_at(&mut self, snapshot: TimestampUs) -> Result<()> {
         let stated = self.draft.complete_until;
         if self.has_stated_end && stated > snapshot.saturating_add(CLOCK_SKEW) {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "the snapshot of {snapshot} cannot have all rows until {stated}; choose an earlier time for \
-                 `--complete-until`, or leave it out"
-            )));
+                 {option}, or leave it out";
+                option = Action::option_complete_until()
+            ))
+            .into());
         }
         self.draft.complete_until = stated.min(snapshot);
         Ok(())

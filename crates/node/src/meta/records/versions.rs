@@ -3,7 +3,7 @@
 use lineate_ledger::graph::Node;
 use lineate_replica::Replica;
 use lineate_state::{command::Reply, meta::DatasetState};
-use lineate_types::{Name, NodeKind, NodeRef, VersionedName};
+use lineate_types::{Action, ErrorKind, Name, NodeKind, NodeRef, Problem, VersionedName, phrase};
 
 use crate::{
     Error, Result,
@@ -34,11 +34,12 @@ pub(crate) fn dataset(replica: &Replica, project: &Name, wanted: &VersionedName)
         let known = meta.datasets().filter(|state| state.draft.project == *project);
         let names: Vec<&str> = known.map(|state| state.draft.name.as_str()).collect();
         let hint = match (versions.len(), Name::nearest(wanted.name.as_str(), names)) {
-            (0, Some(near)) => format!("did you mean `{near}`?"),
-            (0, None) => "`lineate dataset create` makes one".into(),
-            _ => format!("its newest version is v{}", versions.last().map_or(0, |state| state.version)),
+            (0, Some(near)) => phrase!("did you mean `{near}`?"),
+            (0, None) => phrase!("{create} makes one"; create = Action::command_create_dataset()),
+            _ => phrase!("its newest version is v{}", versions.last().map_or(0, |state| state.version)),
         };
-        Error::NotFound(format!("dataset `{wanted}` does not exist in project `{project}`; {hint}"))
+        let why = phrase!("dataset `{wanted}` does not exist in project `{project}`; {hint}"; hint = hint);
+        Problem::new(ErrorKind::NotFound, why).into()
     })
 }
 

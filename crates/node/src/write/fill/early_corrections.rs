@@ -17,10 +17,10 @@ use lineate_segment::{
     run::{EncodedKeys, KeyRef},
     schema::ViewSchema,
 };
-use lineate_types::{BucketRange, TimestampUs};
+use lineate_types::{Action, BucketRange, Problem, TimestampUs, phrase};
 
 use super::{Present, Reader, Versions};
-use crate::{Error, Result};
+use crate::Result;
 
 /// Finds them in a range of buckets.
 pub(super) struct EarlyCorrections<'a> {
@@ -177,11 +177,12 @@ pub(super) fn check_held_copies(
         let Some(first) = ranks.min_by_key(|rank| (rank.commit_time, rank.created_time)) else { continue };
         let is_overdue = first.created_time < Some(reader.corrections.time_of(first.commit_time));
         if rule.covers(&first) && is_overdue && first.created_time == copy.created_time {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "{to} cannot be filled from {from}: it has got rows that may repeat or correct those that a rule holds, and that would \
-                 reach earlier labels; withdraw what was written since `apply` (`lineate withdraw`), fill it, and then write those \
-                 rows again"
-            )));
+                 reach earlier labels; withdraw what was written since `apply` ({withdraw}), fill it, and then write those \
+                 rows again";
+                withdraw = Action::command_withdraw()
+            )).into());
         }
     }
     Ok(())

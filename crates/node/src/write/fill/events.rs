@@ -23,7 +23,7 @@ use lineate_segment::{
     versions::{EventIds, RowOrder, id_fields},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
-use lineate_types::{BucketRange, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Action, BucketRange, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
 
 use super::{Present, Reader, Versions};
 use crate::{Error, Result};
@@ -317,15 +317,16 @@ impl<'a> EventFill<'a> {
     }
 
     pub(super) fn overlap(&self) -> Error {
-        self.refusal(
+        self.refusal(phrase!(
             "it has got rows that may repeat or correct the missing events; withdraw what was written since `apply` \
-             (`lineate withdraw`), fill it, and then write again what the earlier version lacks",
-        )
+             ({withdraw}), fill it, and then write again what the earlier version lacks";
+            withdraw = Action::command_withdraw()
+        ))
     }
 
-    fn refusal(&self, why: &str) -> Error {
+    fn refusal(&self, why: impl Into<Phrase>) -> Error {
         let Versions { from, to } = &self.reader.versions;
-        Error::Invalid(format!("{to} cannot be filled from {from}: {why}"))
+        Problem::invalid(why).within(&format!("{to} cannot be filled from {from}")).into()
     }
 
     /// Reads the key, rank and id of each row of a version, in run order.

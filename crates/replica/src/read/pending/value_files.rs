@@ -20,7 +20,7 @@ use lineate_segment::{
     schema::ViewSchema,
     segment::SegmentInfo,
 };
-use lineate_types::{BucketRange, Feature, TimestampUs, ViewDefinition};
+use lineate_types::{Action, BucketRange, Feature, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
 
 use super::{
     copy_order::{RowVersion, plan_copies},
@@ -192,10 +192,11 @@ impl<'a> Step<'a> {
             let rows = concat_batches(&columns, [&waiting, batch])?;
             let (copies, done) = self.copies(&rows, false, matched)?;
             if done == 0 && batch_bytes(&rows) > TIED_BYTES {
-                return Err(Error::Invalid(format!(
-                    "nothing was filled, because the rows with {} take more than {TIED_BYTES} bytes; {REPLACE_LOAD}",
-                    self.describe(&rows, self.view, 0)
-                )));
+                return Err(Problem::invalid(phrase!(
+                    "nothing was filled, because the rows with {} take more than {TIED_BYTES} bytes; {advice}",
+                    self.describe(&rows, self.view, 0);
+                    advice = replace_load()
+                )).into());
             }
             waiting = rows.slice(done, rows.num_rows() - done);
             take(copies)
@@ -250,10 +251,11 @@ impl<'a> Step<'a> {
 
             // Copy the changed versions, and the rows that they would hide.
             let planned = plan_copies(&versions).ok_or_else(|| {
-                Error::Invalid(format!(
+                Problem::invalid(phrase!(
                     "nothing was filled, because a row with the key and time of {} lacks an id or a created time, so other features \
-                     would change; leave out the events of that key and time, or {REPLACE_LOAD}",
-                    self.describe(stored, self.view, first.row)
+                     would change; leave out the events of that key and time, or {advice}",
+                    self.describe(stored, self.view, first.row);
+                    advice = replace_load()
                 ))
             })?;
             matched.changed += changed as u64;
@@ -261,12 +263,13 @@ impl<'a> Step<'a> {
                 if let Some(reader) = &rules.earlier_reader
                     && created_time > versions[position].ranks_at
                 {
-                    return Err(Error::Invalid(format!(
+                    return Err(Problem::invalid(phrase!(
                         "nothing was filled, because the pushed correction of {} counts from its commit in revision 6, but from the delay \
-                         for {reader}, and its copy cannot do both; run `lineate apply --upgrade` and retire the earlier versions of its \
+                         for {reader}, and its copy cannot do both; run {upgrade} and retire the earlier versions of its \
                          services, or leave out the corrected rows",
-                        self.describe(stored, self.view, versions[position].row)
-                    )));
+                        self.describe(stored, self.view, versions[position].row);
+                        upgrade = Action::apply_upgrade()
+                    )).into());
                 }
                 copies.push(RowCopy { row: versions[position].row, value: values[position], created_time });
             }
@@ -404,7 +407,9 @@ impl<'a> Step<'a> {
     }
 }
 
-const REPLACE_LOAD: &str = "replace their load by a file with all columns (`lineate ingest --replace LOAD`)";
+fn replace_load() -> Phrase {
+    phrase!("replace their load by a file with all columns ({ingest})"; ingest = Action::ingest_replacing())
+}
 
 /// Bytes that are equal for the versions of one event.
 fn event_name(key: KeyRef<'_>, event_time: TimestampUs, id: &[u8]) -> Vec<u8> {

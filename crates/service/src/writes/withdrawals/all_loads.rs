@@ -12,7 +12,7 @@ use lineate_state::{
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
-use lineate_types::{Hash, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{Action, Hash, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
 
 use super::{check_receivers, count, governed, histories, report};
 use crate::{App, Error, Result, blocking, catalog::governed::log_named, lookup, messages::parse};
@@ -41,10 +41,11 @@ pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) ->
     let pushes = WithdrawnRows::Pushed { views, first: TimestampUs(0), last: listed_at };
     governed::check_withdrawal(app, &pushes)?;
     if count(app, &super::planned(app, &pushes)?).await? > 0 {
-        let advice = format!(
-            "withdraw them first with `lineate withdraw view:{name} --since 1970-01-01`, or replace one load"
+        let advice = phrase!(
+            "withdraw them first with {withdraw}, or replace one load";
+            withdraw = Action::withdraw_since(format!("view:{name}"), "1970-01-01")
         );
-        return Err(refusal(&view, "has pushed rows, which would stay", &advice));
+        return Err(refusal(&view, "has pushed rows, which would stay", advice));
     }
 
     let meta = app.node().meta().read();
@@ -58,7 +59,7 @@ pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) ->
             return Err(refusal(
                 &view,
                 "has refreshes in an earlier version",
-                &format!("name only its version `{view}`"),
+                format!("name only its version `{view}`"),
             ));
         }
         // The first load of a command is that of the version that its request named.
@@ -117,14 +118,16 @@ fn check_kind(meta: &Meta, view: &ViewDefinition) -> Result<()> {
     }
     match holds_rows_of(view) {
         Some(original) => {
-            Err(refusal(view, "has the rows that rules hold", &format!("replace those of `{original}`")))
+            Err(refusal(view, "has the rows that rules hold", format!("replace those of `{original}`")))
         }
         None => Ok(()),
     }
 }
 
-fn refusal(view: &ViewDefinition, why: &str, advice: &str) -> Error {
-    Error::Invalid(format!("cannot replace all loads of `{}`, because it {why}; {advice}", view.name))
+fn refusal(view: &ViewDefinition, why: &str, advice: impl Into<Phrase>) -> Error {
+    let text =
+        phrase!("cannot replace all loads of `{}`, because it {why}; {advice}", view.name; advice = advice);
+    Problem::invalid(text).into()
 }
 
 async fn report_of(app: &App, withdrawals: Vec<Withdrawal>) -> Result<Option<WithdrawalReport>> {

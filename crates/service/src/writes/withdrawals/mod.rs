@@ -12,7 +12,9 @@ use lineate_state::{
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
-use lineate_types::{TimestampUs, VersionedName, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
+use lineate_types::{
+    Action, Problem, TimestampUs, VersionedName, ViewDefinition, Withdrawals, WithdrawnSpan, limits, phrase,
+};
 
 use super::governed;
 use crate::{
@@ -89,10 +91,11 @@ pub(super) async fn replaced(app: &App, node: &str, view: &str, reason: String) 
             }
             Ok(WithdrawRequest { rows: WithdrawnRows::Load(load), reason })
         }
-        None => Err(Error::Invalid(format!(
-            "load:l{0} is no load of view `{1}`; withdraw it with `lineate withdraw load:l{0}`, and load the files without replacing it",
-            load.0, view.name
-        ))),
+        None => Err(Problem::invalid(phrase!(
+            "load:l{0} is no load of view `{1}`; withdraw it with {withdraw}, and load the files without replacing it",
+            load.0, view.name;
+            withdraw = Action::withdraw(format!("load:l{}", load.0))
+        )).into()),
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_node::{Error, Result};
+use lineate_node::Result;
+use lineate_types::{Action, Problem, phrase};
 use minicbor::{Decode, Encode};
 
 use super::{
@@ -116,11 +117,11 @@ pub(super) fn settle(
             // The other versions of an event that has moved would count in its place, and so would those that a removed row has hidden.
             let is_later = Some(one.written()) > last_removed;
             if one.is_kept() && has_left && is_later && !rules.compares {
-                return Err(Error::Invalid(
+                return Err(Problem::invalid(phrase!(
                     "a row would go, or get other keys or times, but it has a later correction or deletion that the source lacks; withdraw that \
-                     (`lineate withdraw`), replay, and then write it again with the new keys and times"
-                        .into(),
-                ));
+                     ({withdraw}), replay, and then write it again with the new keys and times";
+                    withdraw = Action::command_withdraw()
+                )).into());
             }
             let was_hidden = !is_later && removed_times.contains(&one.row.created);
             if one.is_removed || (one.is_kept() && (has_left || was_hidden)) {

@@ -11,7 +11,7 @@ use arrow::{
     datatypes::{Int64Type, TimestampMicrosecondType},
 };
 use lineate_node::{
-    Error, Result,
+    Result,
     sources::write::{RevivalPeriods, is_read_without_ids},
 };
 use lineate_replica::{
@@ -19,7 +19,9 @@ use lineate_replica::{
     read::{ViewRows, WantedRows},
 };
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
-use lineate_types::{EventIdentity, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits};
+use lineate_types::{
+    Action, EventIdentity, Problem, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, limits, phrase,
+};
 
 use super::{
     ReplayedRows,
@@ -352,10 +354,11 @@ impl RowScanner<'_> {
             let ordinals = batch.column(schema.deleted() + 2).as_primitive::<Int64Type>();
             for (index, mut row) in summarise(&batch, version, newest)?.into_iter().enumerate() {
                 if ranks_undated_lowest && row.created.is_none() {
-                    return Err(Error::Invalid(format!(
+                    return Err(Problem::invalid(phrase!(
                         "in the revision of {newest}, replayed rows would outrank corrections without a created time; run \
-                         `lineate apply --upgrade` first"
-                    )));
+                         {upgrade} first";
+                        upgrade = Action::apply_upgrade()
+                    )).into());
                 }
                 let committed = commits.value(index);
                 row.created = is_dated.then_some(row.created.unwrap_or(committed));

@@ -5,7 +5,7 @@ use lineate_state::{
     catalog::sources::{Changes, Origin, Source, is_timed_by_source},
     command::SourceStep,
 };
-use lineate_types::{Principal, TimestampUs, ViewDefinition};
+use lineate_types::{Action, Principal, Problem, TimestampUs, ViewDefinition, phrase};
 
 use super::{ReplayOptions, ReplayedRows};
 use crate::commit::{SourceWriter, SpooledRows, comparison::Comparison};
@@ -42,9 +42,11 @@ impl<'a> StateReplay<'a> {
             )));
         }
         if options.since.is_some() {
-            return Err(Error::Invalid(
-                "a table of states has only its present rows; leave out `--since`".into(),
-            ));
+            return Err(Problem::invalid(phrase!(
+                "a table of states has only its present rows; leave out {since}";
+                since = Action::option_since()
+            ))
+            .into());
         }
         let load = writer.begin_load()?;
         Ok(Self { writer, load, options, at: None })

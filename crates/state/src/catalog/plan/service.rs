@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    AggregateFunction, DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, Pooling, ServiceDefinition,
-    ServiceFeature, VersionedName, ViewDefinition, limits,
+    Action, AggregateFunction, DataType, KeyFeature, KeyMapping, KeyType, Name, NodeKind, Pooling, Problem,
+    ServiceDefinition, ServiceFeature, VersionedName, ViewDefinition, limits, phrase,
 };
 
 use super::{ChangeKind, Planner, check_limit, count, entity::show_keys, event_warnings};
@@ -116,17 +116,18 @@ impl Planner<'_> {
         let view: &ViewDefinition = &visible;
         let mut inputs = self.catalog.with_inputs(view).into_iter();
         if let Some((view, original)) = inputs.find_map(|input| Some((input, holds_rows_of(input)?))) {
-            return Err(Error::Invalid(format!(
-                "{view} has the rows that rules keep out of `{original}`, so no service may read it; `lineate fill {original} --from {}` releases them",
-                view.name
-            )));
+            return Err(Problem::invalid(phrase!(
+                "{view} has the rows that rules keep out of `{original}`, so no service may read it; {fill} releases them";
+                fill = Action::fill_from(original, &view.name)
+            )).into());
         }
         let mut inputs = self.catalog.with_inputs(view).into_iter();
         if let Some((view, original)) = inputs.find_map(|input| Some((input, rejects_of(input)?))) {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "{view} has the messages that the source of `{original}` has rejected, so no service may read it; \
-                 `lineate source retry {original}` converts them again"
-            )));
+                 {retry} converts them again";
+                retry = Action::retry_source(original)
+            )).into());
         }
         for key in selection.keys.keys().chain(selection.key_features.keys()) {
             if !view.keys.iter().any(|column| column.name == *key) {
@@ -351,23 +352,29 @@ fn check_columns(features: &[ServiceFeature]) -> Result<(), Error> {
     let mut aliases: BTreeMap<&Name, &ServiceFeature> = BTreeMap::new();
     for feature in features {
         if !columns.insert((&feature.alias, &feature.feature)) {
-            return Err(Error::Invalid(format!(
-                "column `{}__{}` occurs twice; rename one of the views with `as`",
-                feature.alias, feature.feature
-            )));
+            return Err(Problem::invalid(phrase!(
+                "column `{}__{}` occurs twice; rename one of the views with {rename}",
+                feature.alias, feature.feature;
+                rename = Action::rename_view()
+            ))
+            .into());
         }
         let first = aliases.entry(&feature.alias).or_insert(feature);
         if first.pooling != feature.pooling {
-            return Err(Error::Invalid(format!(
-                "`{}` occurs with different pools, or with and without one; rename one of them with `as`",
-                feature.alias
-            )));
+            return Err(Problem::invalid(phrase!(
+                "`{}` occurs with different pools, or with and without one; rename one of them with {rename}",
+                feature.alias;
+                rename = Action::rename_view()
+            ))
+            .into());
         }
         if (first.view, &first.keys) != (feature.view, &feature.keys) {
-            return Err(Error::Invalid(format!(
-                "`{}` stands for two view versions or key mappings; rename one of them with `as`",
-                feature.alias
-            )));
+            return Err(Problem::invalid(phrase!(
+                "`{}` stands for two view versions or key mappings; rename one of them with {rename}",
+                feature.alias;
+                rename = Action::rename_view()
+            ))
+            .into());
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Plans the source of a view, and the view for its rejected messages.
 
-use lineate_types::{EventIdentity, ViewDefinition};
+use lineate_types::{Action, EventIdentity, Phrase, Problem, ViewDefinition, phrase};
 
 use super::{ChangeKind, Planner, source_changes};
 use crate::{
@@ -23,8 +23,8 @@ impl Planner<'_> {
             let source = self.with_default_changes(written.resolve(&view.name)?);
             check_view(view, &source, written.known.is_some())
                 .and_then(|()| source_changes::check_view(view, &source))
-                .and_then(|()| check_max_drift(view, &source))
-                .map_err(|why| Error::Invalid(format!("source: {why}")))?;
+                .and_then(|()| check_max_drift(view, &source).map_err(Phrase::from))
+                .map_err(|why| Problem::invalid(why).within("source"))?;
             let (shown, consequences) = (format!("{} from {source}", view.name), consequences(view, &source));
             let warning = warning_about_updates(view, &source);
             let of_labels = warning_about_earlier_labels(view, &source);
@@ -164,12 +164,12 @@ impl Planner<'_> {
     }
 }
 
-fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Result<(), String> {
+fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Result<(), Phrase> {
     if states_known && view.created_time.is_none() {
-        return Err(
-            "`known` sets the created time of rows, so the view needs one; add `created_time: known_at`"
-                .into(),
-        );
+        return Err(phrase!(
+            "`known` sets the created time of rows, so the view needs one; add {created}";
+            created = Action::define("created_time", "known_at")
+        ));
     }
     let provided: &[&str] = match source.origin {
         Origin::Topic { .. } => &ENVELOPE,
@@ -180,7 +180,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
     let mut wanted = view.sources.iter().flatten().map(|(_, from)| from.as_str());
     let is_lacking = |from: &&str| ENVELOPE.contains(from) && !provided.contains(from);
     if let Some(from) = wanted.find(is_lacking) {
-        return Err(format!(
+        return Err(phrase!(
             "a column is taken from `{from}`, which only a topic has{}",
             if from == TIMESTAMP { ", or a table, or files with `changes: mirror`" } else { "" }
         ));
@@ -192,7 +192,7 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
         );
     }
     if is_mirrored_folder(source) && is_timed_by_source(view) && view.identity.is_some() {
-        return Err(format!(
+        return Err(phrase!(
             "each reading of mirrored files has another `{TIMESTAMP}`, so their events would move; take the event time from a column, or \
              remove `identity`"
         ));
@@ -201,13 +201,14 @@ fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Res
         && view.id_features().is_some()
         && is_timed_by_source(view)
     {
-        return Err(format!(
+        return Err(phrase!(
             "an update or deletion in a Delta table has another `{TIMESTAMP}` than its event, so it would not replace that; take the event \
-             time from a column, or say `identity: row` if rows are only added"
+             time from a column, or say {identity} if rows are only added";
+            identity = Action::define("identity", "row")
         ));
     }
     if source.stores_whole_snapshots() && !is_timed_by_source(view) {
-        return Err(format!(
+        return Err(phrase!(
             "without a `cursor`, each period reads the whole table, and its rows have the time of that snapshot; say so with \
              `from: {{{}: {TIMESTAMP}}}` in the view, add `changes: mirror`, or name a `cursor`",
             view.event_time

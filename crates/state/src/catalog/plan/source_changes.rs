@@ -1,16 +1,18 @@
 //! Which views can follow a topic of changes, or a source with `where` or `deleted`.
 
-use lineate_types::{EventIdentity, Name, ViewDefinition};
+use lineate_types::{Action, EventIdentity, Name, Phrase, ViewDefinition, phrase};
 
 use crate::catalog::sources::{Changes, KEY, Known, OFFSET, Origin, Source, TIMESTAMP};
 
 /// Refuses a view that updates or deletions would leave with wrong values.
-pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), String> {
+pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), Phrase> {
     let has_row_identity = view.identity == Some(EventIdentity::Row);
     if has_row_identity && (source.is_topic_of_changes() || source.deleted.is_some()) {
-        return Err("with `identity: row`, nothing says which event an update or deletion means; name the features that identify an \
-                    event, as in `identity: [payment_id]`"
-            .into());
+        return Err(phrase!(
+            "with `identity: row`, nothing says which event an update or deletion means; name the features that identify an \
+             event, as in {identity}";
+            identity = Action::define("identity", "[payment_id]")
+        ));
     }
     if let Some(ids) = view.id_features()
         && source.is_topic_of_changes()
@@ -19,7 +21,7 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
         if let Some(column) =
             identifying.find(|column| matches!(view.source_of(column), Some(TIMESTAMP | OFFSET)))
         {
-            return Err(format!(
+            return Err(phrase!(
                 "each update or deletion has another `{TIMESTAMP}` and `{OFFSET}` than its event; take `{column}` from a field of the row"
             ));
         }
@@ -29,7 +31,7 @@ pub(super) fn check_view(view: &ViewDefinition, source: &Source) -> Result<(), S
         && source.changes == Some(Changes::Upsert)
         && let Some(key) = view.keys.iter().find(|key| !is_in_key(&key.name))
     {
-        return Err(format!(
+        return Err(phrase!(
             "an upsert that gives an event another `{0}` would count it twice, and a tombstone would not find it; take it from the key \
              of the message, as in `from: {{{0}: {KEY}.{0}}}`, or read whole messages of Debezium with `changes: debezium`; if events \
              keep their keys and times, leave out `changes`",

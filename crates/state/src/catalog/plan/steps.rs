@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Aggregate, DurationUs, Feature, KnownAfter, Name, Revision, ViewDefinition, Zone};
+use lineate_types::{
+    Action, Aggregate, DurationUs, Feature, KnownAfter, Name, Phrase, Problem, Revision, ViewDefinition,
+    Zone, phrase,
+};
 
 use super::Planner;
 use crate::{Error, catalog::revisions::has_other_steps};
@@ -33,9 +36,11 @@ impl Planner<'_> {
         let (zone, revision) = (Zone::of(events), self.revision_of(view));
         let mut steps = aggregates.iter().filter_map(|aggregate| aggregate.step);
         if let Some((why, advice)) = steps.find_map(|step| unfit_step(step, zone, revision)) {
-            return Err(Error::Invalid(format!(
-                "step: {why}, but {events} has the `time_zone` {zone}; {advice}"
-            )));
+            return Err(Problem::invalid(phrase!(
+                "step: {why}, but {events} has the `time_zone` {zone}; {advice}";
+                advice = advice
+            ))
+            .into());
         }
         let Some(delay) = EventDelay::of(events, revision) else { return Ok(Vec::new()) };
         let present = self.catalog.view_versions(&self.project, view).pop();
@@ -71,9 +76,10 @@ impl Planner<'_> {
         for view in self.catalog.recorded_in(events.history).filter(is_left) {
             let mut steps = aggregates_of(view).filter_map(|aggregate| aggregate.step);
             if let Some((why, advice)) = steps.find_map(|step| unfit_step(step, zone, view.revision)) {
-                return Err(Error::Invalid(format!(
-                    "time_zone: {view} aggregates these events, and {why}, not in {zone}; add that view to this file and {advice}"
-                )));
+                return Err(Problem::invalid(phrase!(
+                    "time_zone: {view} aggregates these events, and {why}, not in {zone}; add that view to this file and {advice}";
+                    advice = advice
+                )).into());
             }
             let kept = aggregates_of(view).find(|aggregate| has_other_steps(aggregate, zone));
             if let Some(kept) = kept.filter(|_| view.revision.steps_follow_calendar()) {
@@ -173,7 +179,7 @@ fn aggregates_of(view: &ViewDefinition) -> impl Iterator<Item = &Aggregate> {
 }
 
 /// If a revision cannot count a step in a zone, returns how it would count, and the way out.
-fn unfit_step(step: DurationUs, zone: Zone, revision: Revision) -> Option<(String, &'static str)> {
+fn unfit_step(step: DurationUs, zone: Zone, revision: Revision) -> Option<(String, Phrase)> {
     /// 2025-01-01 and 2025-07-01. A plan must not depend on the day on which it is made.
     const SEASONS_US: [i64; 2] = [20_089 * DAY_US, 20_270 * DAY_US];
     if zone == Zone::UTC {
@@ -181,13 +187,13 @@ fn unfit_step(step: DurationUs, zone: Zone, revision: Revision) -> Option<(Strin
     }
     if !revision.steps_follow_calendar() {
         let why = format!("the steps of revision {revision} count in UTC");
-        return Some((why, "run `lineate apply --upgrade`, or leave `step` out"));
+        return Some((why, phrase!("run {upgrade}, or leave `step` out"; upgrade = Action::apply_upgrade())));
     }
     let is_alike_in_utc =
         |time_us: &i64| zone.offset_us(*time_us).is_some_and(|offset_us| offset_us % step.0 == 0);
     let fits = step.0 % DAY_US == 0 || SEASONS_US.iter().all(is_alike_in_utc);
     let advice = "write whole days, or a step that divides the offsets of the zone, such as `1h` or `15m`";
-    (!fits).then(|| (format!("steps of {step} count in UTC"), advice))
+    (!fits).then(|| (format!("steps of {step} count in UTC"), advice.into()))
 }
 
 /// Names the first few features.

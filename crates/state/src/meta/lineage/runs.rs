@@ -8,7 +8,7 @@ use lineate_ledger::{
     record::{self, Input, Kind, MetricValue, Role, RunEvent, RunState},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::Hash;
+use lineate_types::{Action, ErrorKind, Hash, Problem, phrase};
 
 use crate::{
     Error, Position, Result,
@@ -312,6 +312,6 @@ fn erasable_values(values: Vec<(String, Hash)>) -> BTreeMap<String, Commitment> 
 }
 
 fn no_run(run: &Hash) -> Error {
-    let hint = "; `lineate run start` records one".into();
-    Error::NotFound { what: "run".into(), name: run.to_string(), hint }
+    let why = phrase!("run `{run}` does not exist; {start} records one"; start = Action::command_start_run());
+    Problem::new(ErrorKind::NotFound, why).into()
 }

@@ -8,7 +8,10 @@ use lineate_ledger::{
     record::{self, Input, InputRole, Kind, Role, RunState},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewId};
+use lineate_types::{
+    Action, ErrorKind, Hash, HistoryId, Name, NodeKind, NodeRef, Problem, ServiceDefinition, VersionedName,
+    ViewId, phrase,
+};
 use minicbor::{Decode, Encode};
 
 use crate::{
@@ -390,10 +393,12 @@ impl Meta {
             )));
         }
         let key = (project.clone(), model.clone());
-        let versions = self.models.get_mut(&key).ok_or_else(|| Error::NotFound {
-            what: "model".into(),
-            name: format!("{project}/{model}"),
-            hint: "; `lineate model register` creates one".into(),
+        let versions = self.models.get_mut(&key).ok_or_else(|| {
+            let why = phrase!(
+                "model `{project}/{model}` does not exist; {register} creates one";
+                register = Action::command_register_model()
+            );
+            Problem::new(ErrorKind::NotFound, why)
         })?;
         let newest = versions.last().map_or(0, |state| state.version);
         let Some(promoted) = versions.iter().find(|state| state.version == version) else {

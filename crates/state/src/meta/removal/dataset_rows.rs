@@ -7,7 +7,7 @@ use lineate_ledger::{
     record::{Assertion, InputRole},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, TimestampUs};
+use lineate_types::{Action, Hash, Problem, TimestampUs, phrase};
 
 use super::remove::removal;
 use crate::{
@@ -47,9 +47,11 @@ impl Meta {
             let title =
                 self.ledger.graph().node(*record).map_or_else(|| record.to_string(), |node| node.title());
             let Some(dataset) = self.datasets().find(|dataset| dataset.record == *record) else {
-                return Err(Error::Invalid(format!(
-                    "`--rows-only` is for stored training sets, and {title} is not one"
-                )));
+                return Err(Problem::invalid(phrase!(
+                    "{option} is for stored training sets, and {title} is not one";
+                    option = Action::option_rows_only()
+                ))
+                .into());
             };
             let obstacle = if dataset.rows_removed.is_some() {
                 Some("they were removed already")

@@ -13,7 +13,8 @@ use lineate_ledger::{
 };
 use lineate_storage::kv::KvBatch;
 use lineate_types::{
-    Hash, HistoryId, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition, ViewId,
+    Action, ErrorKind, Hash, HistoryId, Name, NodeKind, NodeRef, Problem, ServiceDefinition, VersionedName,
+    ViewDefinition, ViewId, phrase,
 };
 
 use crate::{
@@ -112,10 +113,15 @@ impl Meta {
     fn check_other_entity(&self, project: &Name, entity: &Name) -> Result<()> {
         match self.catalog.entities().filter(|other| other.project == *project).count() {
             2.. => Ok(()),
-            _ => Err(Error::Conflict(format!(
-                "entity:{entity} cannot be removed: it is the only one of project {project}; `lineate remove project:{project}` \
-                 removes both"
-            ))),
+            _ => Err(Problem::new(
+                ErrorKind::Conflict,
+                phrase!(
+                    "entity:{entity} cannot be removed: it is the only one of project {project}; {remove} \
+                     removes both";
+                    remove = Action::remove(format!("project:{project}"))
+                ),
+            )
+            .into()),
         }
     }
 
@@ -454,11 +460,12 @@ impl Meta {
         if users.is_empty() {
             return Ok(());
         }
-        Err(Error::Conflict(format!(
-            "{title} cannot be removed: it is used by {}; `--cascade` removes nothing in other projects, so ask their operators to \
+        Err(Problem::new(ErrorKind::Conflict, phrase!(
+            "{title} cannot be removed: it is used by {}; {option} removes nothing in other projects, so ask their operators to \
              remove these services",
-            list(users)
-        )))
+            list(users);
+            option = Action::option_cascade()
+        )).into())
     }
 
     /// Checks that an alias was not moved after a promotion.

@@ -8,7 +8,7 @@ use lineate_ledger::{
     record::{Assertion, Kind},
 };
 use lineate_storage::kv::KvBatch;
-use lineate_types::{Hash, ServiceDefinition, VersionedName};
+use lineate_types::{Action, ErrorKind, Hash, Problem, ServiceDefinition, VersionedName, phrase};
 
 use super::remove::removal;
 use crate::{
@@ -34,10 +34,11 @@ impl Meta {
                 continue;
             };
             let (project, name, version) = (&model.draft.project, &model.draft.name, model.version);
-            return Err(Error::Conflict(format!(
+            return Err(Problem::new(ErrorKind::Conflict, phrase!(
                 "service:{service} cannot be retired: it serves model:{name}@v{version}, which has the alias `{alias}`; first \
-                 promote another version, or run `lineate remove model:{project}/{name}@{alias}`"
-            )));
+                 promote another version, or run {remove}";
+                remove = Action::remove(format!("model:{project}/{name}@{alias}"))
+            )).into());
         }
         Ok(services)
     }
