@@ -7,17 +7,16 @@
 //! Deliberately absent: reading files, and committing their loads (see `lineate-node`).
 
 mod collapsed_events;
-pub mod copied;
 mod created_times;
 mod held_rows;
 mod load;
 mod range_writer;
+mod same_feature;
 mod screen;
 mod segment_pool;
 mod side_rows;
 mod slicer;
 
-pub use copied::same_feature;
 pub use created_times::{CreatedTimes, calendar_of};
 pub use held_rows::{Decision, Doubt};
 pub use held_rows::{Fate, HeldRows};
@@ -25,6 +24,7 @@ pub use load::{BatchOutcome, LoadSink, PreparedBatch, RowCounts, RowPreparer, Ro
 pub use load::{Dating, ErasedRows, LoadPolicy, LoadWriter, RuleCheck, WrittenLoad, WrittenRows};
 pub use load::{LoadCommit, PreparedCommit, StagedFile, StagedLoad, StagedWithdrawal};
 pub use range_writer::RangeWriter;
+pub use same_feature::same_feature;
 pub use screen::{HeldView, Screen, Screened};
 pub use segment_pool::{SegmentPool, Target, Written};
 pub use side_rows::{SideRows, TakeRows, with_side_rows};

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use lineate_bulk::LoadCommit;
+use lineate_bulk::{LoadCommit, StagedLoad};
 use lineate_replica::{Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
@@ -17,7 +17,7 @@ use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::{sync::OwnedRwLockReadGuard, task::spawn_blocking};
 
 use super::{
-    moves::{PendingLoad, WriteTurns, complete_loads},
+    moves::{WriteTurns, complete_loads},
     pauses::{MAX_PAUSE, Pause, Pauses},
 };
 use crate::{Error, Result};
@@ -113,10 +113,7 @@ impl CopyGuard {
     ) -> Result<CommittedCopies> {
         // Copying to other nodes can take long, so pushes do not wait for it.
         commit.copy_files(&self.replica).await?;
-        let copies: Vec<SegmentInfo> =
-            commit.loads.iter().flat_map(|load| load.rows.segments.clone()).collect();
-        let pending: Vec<PendingLoad<'_>> = commit.loads.iter_mut().map(PendingLoad::of).collect();
-        let _turns = self.catch_up(pending, copies, snapshot).await?;
+        let _turns = self.catch_up(&mut commit.loads, snapshot).await?;
         let prepared = commit.prepare(&self.replica, &self.principal).await?;
         let answered = prepared.commit(&self.replica, None, |command| self.guarded(command)).await?;
         self.pause = None;
@@ -131,17 +128,16 @@ impl CopyGuard {
     ///
     /// # Errors
     /// [`Refusal::PositionChanged`] if the copies are outdated.
-    pub(super) async fn catch_up(
+    async fn catch_up(
         &mut self,
-        pending: Vec<PendingLoad<'_>>,
-        copies: Vec<SegmentInfo>,
+        loads: &mut [StagedLoad],
         snapshot: TimestampUs,
     ) -> Result<(WriteTurns, OwnedRwLockReadGuard<()>)> {
-        let copies: Arc<[SegmentInfo]> = copies.into();
+        let copies: Arc<[SegmentInfo]> = loads.iter().flat_map(|load| load.rows.segments.clone()).collect();
         self.checked_up_to = snapshot;
         // Most rows are checked before pushes wait.
         self.check(copies.clone()).await?;
-        let turns = complete_loads(&self.replica, &self.principal, pending, Some(&self.to)).await?;
+        let turns = complete_loads(&self.replica, &self.principal, loads, Some(&self.to)).await?;
         self.pause_pushes();
         // This changes nothing, but follows the pushes that are in the log already.
         self.replica.commands.propose(&self.principal, None, Command::Freeze(Vec::new())).await?;
@@ -152,17 +148,12 @@ impl CopyGuard {
     }
 
     /// Returns a command that only has an effect if nothing was written since [`Self::catch_up`].
-    pub(super) fn guarded(&self, command: Command) -> Command {
+    fn guarded(&self, command: Command) -> Command {
         let next = ViewPosition::Unchanged {
             histories: self.watched.keys().copied().collect(),
             since: self.checked_up_to,
         };
         Command::Advance(Advance { view: self.to.id, expected: None, next, command: Box::new(command) })
-    }
-
-    /// Ends the pause after the commit.
-    pub(super) fn finish(&mut self) {
-        self.pause = None;
     }
 
     fn pause_pushes(&mut self) {

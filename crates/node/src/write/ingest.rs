@@ -17,26 +17,23 @@ mod timeless;
 mod totals;
 mod values;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use arrow::buffer::BooleanBuffer;
 use futures::future::Either;
-use lineate_bulk::{RangeWriter, Screen, SegmentPool, SideRows, Target, copied::command_of, with_side_rows};
+use lineate_bulk::{
+    Dating, ErasedRows, LoadCommit, LoadPolicy, LoadWriter, RuleCheck, Screen, StagedLoad, WrittenRows,
+};
 use lineate_intake::{Notice, NoticeKind};
-use lineate_ledger::document::ContentHashes;
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
-    read::dating::{Dater, Edits, Sending},
+    read::dating::{Edits, Sending},
 };
-use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{
     Refusal,
-    command::{Command, CopiedRows, Load, SourceDraft},
+    command::{Command, LoadKind},
 };
-use lineate_storage::blob::Lease;
-use lineate_types::{
-    EventIdentity, Hash, Past, Requester, SessionPosition, TimestampUs, ViewDefinition, ViewId,
-};
+use lineate_types::{EventIdentity, Hash, Past, Requester, SessionPosition, TimestampUs, ViewDefinition};
 
 pub(crate) use self::totals::warning_of_loaded_totals;
 pub(crate) use self::{all_loads::replace_all, plan::plan, values::ValueFill};
@@ -57,7 +54,7 @@ use super::{
     earlier_version::{EarlierVersion, Receiver, receivers},
     known_files::{self, has_all_columns, loaded_without_features, replaces_its_rows},
     load_report::{RequestedFile, report, report_already_loaded, report_if_repeated},
-    moves::{PendingLoad, complete_loads},
+    moves::complete_loads,
     past::{check_load, note_overtaking},
     recent_notices::RecentNotices,
     revival::RevivalPeriods,
@@ -91,7 +88,7 @@ struct Loading<'a> {
 
 /// The rows of a load for one version of the view. They are written, but not committed.
 struct Written<'a> {
-    view: ViewId,
+    sorted: WrittenRows,
     read: Vec<&'a Source>,
     /// The files of a mirror whose differences these rows are.
     compared: &'a [ComparedFile],
@@ -101,9 +98,6 @@ struct Written<'a> {
     is_first: bool,
     /// Set if the rows are only right while the view gets no further versions of their events.
     search: Option<VersionSearch>,
-    lease: Lease,
-    segments: Vec<SegmentInfo>,
-    copies: Vec<CopiedRows>,
     rows: LoadedRows,
 }
 
@@ -115,9 +109,8 @@ struct Stopped {
 
 /// The segments of a load for one version of the view, of its copies and of its held rows.
 struct Segments {
-    own: Vec<SegmentInfo>,
-    copies: Vec<CopiedRows>,
-    held: Option<SideRows>,
+    own: WrittenRows,
+    held: Option<WrittenRows>,
     /// Whether they count for all labels, as the first load of a view without times.
     is_first: bool,
     rows: LoadedRows,
@@ -186,7 +179,7 @@ pub(crate) async fn ingest(
         }
         if !written.is_empty() {
             // The position is that of the load that was asked for. If only earlier versions lack files, there is none.
-            let is_new = written.first().is_some_and(|written| written.view == asked_for.view.id);
+            let is_new = written.first().is_some_and(|written| written.sorted.view == asked_for.view.id);
             let position = requester.position.filter(|_| is_new);
             let committed = match loading.commit(written, position, |command| command).await {
                 Err(Error::Refused(Refusal::CatalogChanged | Refusal::PositionChanged))
@@ -230,7 +223,7 @@ pub(crate) async fn ingest(
 
 /// A job can run before its data is ready. So a named load without rows is recorded without its name, and the repeated job loads its rows.
 fn leave_name_free_if_empty(written: &mut [Written<'_>]) {
-    if written.iter().flat_map(|written| &written.segments).any(|segment| segment.rows > 0) {
+    if written.iter().any(|written| written.sorted.count() > 0) {
         return;
     }
     for written in written {
@@ -367,10 +360,9 @@ impl Loading<'_> {
         let written = self
             .write_dated(receiver, sources, &read, self.is_for_features(&read, &known), sender, stopped)
             .await;
-        let (lease, Segments { own: segments, copies, held, is_first, mut rows, overtaking }) =
+        let Segments { own, held, is_first, mut rows, overtaking } =
             written.map_err(|error| EarlierVersion::explain(earlier.as_ref(), error))?;
         note_overtaking(self.replica, &self.requester.principal, view.history, &overtaking).await?;
-        self.replica.written.add_new(&all_segments(&segments, &copies));
         if !self.request.again && !view.is_timeless() {
             let loaded_again = read.iter().filter(|source| known.contains(&source.identity));
             rows.notices.extend(loaded_again.map(|source| loaded_for_features(view, &source.path)));
@@ -382,24 +374,12 @@ impl Loading<'_> {
             rows.notices.extend(reloaded);
         }
         if !known.is_empty() || self.replaced.is_some() {
-            rows.notices.extend(RevivalPeriods::of(self.replica, view).notice(&segments));
+            rows.notices.extend(RevivalPeriods::of(self.replica, view).notice(&own.segments));
         }
         // If the same files are loaded twice at the same time, the view has their rows twice, and returns them once.
         let again = !known.is_empty() || self.replaced.is_some() || read.iter().any(|source| source.is_again);
-        let written = Written {
-            view: view.id,
-            read,
-            compared: &[],
-            again,
-            is_first,
-            search,
-            lease,
-            segments,
-            copies,
-            rows,
-        };
+        let written = Written { sorted: own, read, compared: &[], again, is_first, search, rows };
         let held = held.map(|held| written.held(held));
-        held.iter().for_each(|held| self.replica.written.add_new(&held.segments));
         Ok([written].into_iter().chain(held).collect())
     }
 
@@ -411,114 +391,78 @@ impl Loading<'_> {
     /// [`Refusal::PositionChanged`] if the rows must be dated again.
     async fn commit(
         &self,
-        mut written: Vec<Written<'_>>,
+        written: Vec<Written<'_>>,
         position: Option<SessionPosition>,
         wrap: impl FnOnce(Command) -> Command,
     ) -> Result<Option<Answered>> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
-        let commands = &self.replica.commands;
-        for Written { lease, segments, copies, .. } in &written {
-            commands.copy_files(lease, &all_segments(segments, copies)).await?;
-        }
-        let dated = written.iter().find_map(|written| Some(written.search.as_ref()?.view.clone()));
-        let pending = written.iter_mut().map(Written::pending).collect();
-        let turns =
-            complete_loads(self.replica, &self.requester.principal, pending, dated.as_deref()).await?;
-        for Written { search, segments, .. } in &mut written {
-            if let Some(search) = search.take() {
-                search.check(self.replica, segments.clone()).await?;
+        let (mut loads, mut searches, mut first_loads, mut notices) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for mut of_version in written {
+            if let Some(search) = of_version.search.take() {
+                searches.push((search, of_version.sorted.segments.clone()));
             }
+            if of_version.is_first {
+                first_loads.push((of_version.sorted.view, of_version.read.clone()));
+            }
+            notices.push(mem::take(&mut of_version.rows.notices));
+            loads.push(self.stage(of_version, LoadKind::Files));
         }
-        let commit_lock = written.first().and_then(|first| {
+        let withdrawal = self.replaced.and_then(|replaced| replaced.stage(self.replica));
+        let mut commit = LoadCommit { loads, withdrawal, erasures: self.erased.erasures().begun() };
+        commit.copy_files(self.replica).await?;
+
+        // From here on, other writers wait. The rows are only right if nothing that they were dated by has changed.
+        let principal = &self.requester.principal;
+        let dated = searches.first().map(|(search, _)| search.view.clone());
+        let turns = complete_loads(self.replica, principal, &mut commit.loads, dated.as_deref()).await?;
+        for (search, segments) in searches {
+            search.check(self.replica, segments).await?;
+        }
+        let commit_lock = commit.loads.first().and_then(|first| {
             let meta = self.replica.meta();
-            meta.catalog().view_by_id(first.view).map(|view| self.replica.event_turns.commit_lock(view))
+            meta.catalog().view_by_id(first.rows.view).map(|view| self.replica.event_turns.commit_lock(view))
         });
         // The state refuses a load into a view that is gone.
         let commit_lock = commit_lock.unwrap_or_default();
         // Of two first loads, one must see the rows of the other.
-        let _committing = match written.iter().any(|written| written.is_first) {
-            true => Either::Left(commit_lock.write_owned().await),
-            false => Either::Right(commit_lock.read_owned().await),
+        let _committing = match first_loads.is_empty() {
+            false => Either::Left(commit_lock.write_owned().await),
+            true => Either::Right(commit_lock.read_owned().await),
         };
-        if written.iter().any(|written| self.is_no_longer_first(written)) {
+        if first_loads.iter().any(|(view, read)| self.is_no_longer_first(*view, read)) {
             return Ok(None);
         }
-        let note = self.replaced.and_then(|replaced| replaced.note(self.replica));
-        let of_versions: Vec<Vec<u8>> =
-            written.iter().flat_map(|written| written.texts()).chain(note).collect();
-        let of_versions: Vec<&[u8]> = of_versions.iter().map(Vec::as_slice).collect();
-        let texts = commands.store_texts(&self.requester.principal, &of_versions).await?;
-        let mut texts = texts.knowing(self.erased.erasures().begun());
-        let mut commitments = texts.commitments().to_vec().into_iter();
-        let mut loads = Vec::with_capacity(written.len());
-        for written in written {
-            texts = texts.with(&written.lease);
-            let (load, noticed) = self.load(written, &mut commitments)?;
-            // Before the command: as soon as it is applied, a copy of this request can be answered.
-            self.notices.keep(load.hashes, noticed);
-            loads.push(load);
+
+        let prepared = commit.prepare(self.replica, principal).await?;
+        // Before the command: as soon as it is applied, a copy of this request can be answered.
+        for (hashes, of_load) in prepared.hashes.iter().zip(notices) {
+            self.notices.keep(*hashes, of_load);
         }
-        let command = command_of(loads);
-        let command = match self.replaced {
-            Some(replaced) => replaced.command(commitments.next(), command)?,
-            None => command,
-        };
         turns.check(self.replica)?;
-        match commands.propose_with_texts(texts, position, wrap(command)).await {
+        match prepared.commit(self.replica, position, wrap).await {
             Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),
             answered => answered.map(Some),
         }
     }
 
-    /// Returns the part of the command for the written rows, and the notices about their files. Takes the commitments
-    /// to [`Written::texts`].
-    fn load(
-        &self,
-        written: Written<'_>,
-        commitments: &mut impl Iterator<Item = Hash>,
-    ) -> Result<(Load, Vec<Notice>)> {
-        let Written { view, read, compared, again, segments, copies, rows, .. } = written;
-        let paths: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
-        let of_files: Vec<Hash> = commitments.by_ref().take(read.len()).collect();
-        let hashes = commitments.next();
-        let hashes = hashes.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
-        // Held rows and filled values are written again whatever their name.
-        let first = read.first().filter(|_| !again);
-        let mut name = first.and_then(|file| file.load_name);
-        let sources =
-            read.iter().zip(paths).zip(of_files).zip(rows.source_rows.into_iter().zip(rows.read_as));
-        let sources = sources.map(|(((source, path), hashes), (rows, read_as))| SourceDraft {
-            read_as,
-            load_name: name.take(),
-            ..source.draft(path, hashes, rows)
-        });
-        let mut sources: Vec<SourceDraft> = sources.collect();
-        sources.extend(
-            compared.iter().map_while(|file| Some(file.draft(commitments.next()?, commitments.next()?))),
-        );
-        let (run, copies) = (self.run, Some(copies).filter(|copies| !copies.is_empty()));
-        let is_restating = self.route == LoadRoute::Request(Some(Past::Restate));
-        let restates = is_restating.then_some(true);
-        let load = Load {
-            view,
-            sources,
-            again,
-            hashes,
-            segments,
-            run,
-            filled_from: None,
-            copies,
-            restates,
-            kind: None,
-        };
-        Ok((load, rows.notices))
+    /// Returns the load of some written rows. Its record names their files, and then the compared ones.
+    fn stage(&self, written: Written<'_>, kind: LoadKind) -> StagedLoad {
+        let Written { sorted, read, compared, again, rows, .. } = written;
+        let mut files = rows.staged_files(&read);
+        // Held rows are written again whatever their name.
+        if !again && let Some((first, source)) = files.first_mut().zip(read.first()) {
+            first.load_name = source.load_name;
+        }
+        files.extend(compared.iter().map(ComparedFile::staged));
+        let restates = self.route == LoadRoute::Request(Some(Past::Restate));
+        StagedLoad { rows: sorted, kind, files, again, run: self.run, restates }
     }
 
     /// Writes the rows of all files to segments of the view, of its copies and of its held rows.
     async fn write_segments(
         &self,
         receiver: &Receiver,
-        lease: &Lease,
         sources: &Sources,
         read: &[&Source],
         stopped: Option<&Stopped>,
@@ -537,11 +481,6 @@ impl Loading<'_> {
         let reading = EarlierVersion::reading(earlier.as_ref(), &view, &self.request.reading);
         let event_time = self.default_event_time(&view, &reading, sources, read).await?;
         let is_first = event_time == Some(timeless::BEGINNING);
-        let blobs = self.replica.blobs.new_blobs(lease);
-        // First, so that the erased keys include those of the entities of these copies.
-        let copies: Vec<ViewDefinition> =
-            self.replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect();
-        let erased = erased_keys.of_view(self.replica, &view);
         let steps =
             earlier.is_none().then(|| SteppedWindows::over(self.replica.meta().catalog(), &view)).flatten();
         let replica = self.replica.clone();
@@ -556,45 +495,21 @@ impl Loading<'_> {
                 Some(time) => intake.written_at(time),
                 None => intake,
             };
-            let target_of = |view: &ViewDefinition| Target {
-                blobs: &blobs,
-                history: view.history,
-                schema: ViewSchema::of(view),
+            let policy = LoadPolicy {
+                erased: ErasedRows::LeaveOut(&erased_keys),
+                rules: RuleCheck::OfFiles(screen),
+                dating: Dating::Edited { edits: &edits, sending, replaced },
             };
-            let (target, of_copies) = (target_of(&view), copies.iter().map(target_of).collect::<Vec<_>>());
-            let (progress, cancellation) = (&progress, &cancellation);
             let files = Files {
                 view: &view,
                 intake: &intake,
-                erased: &erased,
-                edits: &edits,
-                dating: Dater::of(&replica, &view, intake.schema())
-                    .map(|dater| dater.replacing(replaced))
-                    .zip(sending),
                 steps: steps.as_ref(),
                 files: &files,
-                progress,
-                cancellation,
+                progress: &progress,
+                cancellation: &cancellation,
             };
-            let held_view = screen.held.as_ref().map(|held| held.view.clone());
-            let ((own, copied, rows), held) = with_side_rows(&blobs, held_view.as_ref(), |hold| {
-                SegmentPool::run_with_copies(&target, &of_copies, SegmentPool::threads(), |pool, pools| {
-                    let copies = pools.iter().zip(&of_copies);
-                    let copies = copies.map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
-                    let writer = RangeWriter::new(pool, &target.schema).with_copies(copies.collect());
-                    files.read(writer, screen, hold)
-                })
-            })?;
-            let copied =
-                copies.iter().zip(copied).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
-            Ok::<_, Error>(Segments {
-                own,
-                copies: copied.collect(),
-                held,
-                is_first,
-                rows,
-                overtaking: BTreeSet::new(),
-            })
+            let (own, held, rows) = files.write(LoadWriter::new(&replica, &view, policy))?;
+            Ok::<_, Error>(Segments { own, held, is_first, rows, overtaking: BTreeSet::new() })
         });
         let mut segments = writing.await??;
         if let Some(time) = event_time {
@@ -610,54 +525,15 @@ impl Loading<'_> {
 }
 
 impl Written<'_> {
-    fn pending(&mut self) -> PendingLoad<'_> {
-        PendingLoad { lease: &self.lease, segments: &self.segments, copies: &mut self.copies }
-    }
-
     /// The load of the held rows of the same files.
-    fn held(&self, held: SideRows) -> Self {
+    fn held(&self, held: WrittenRows) -> Self {
         let files = self.read.iter().zip(&self.rows.held_rows).zip(&self.rows.read_as);
         let files = files.filter(|((_, rows), _)| **rows > 0);
         let (read, source_rows, read_as) =
             files.map(|((source, rows), read_as)| (*source, *rows, read_as.clone())).collect();
-        let SideRows { view, segments, logical } = held;
-        let rows = LoadedRows {
-            source_rows,
-            held_rows: Vec::new(),
-            replaced: 0,
-            stopped: None,
-            read_as,
-            logical,
-            notices: Vec::new(),
-        };
-        Self {
-            view,
-            read,
-            compared: self.compared,
-            again: true,
-            is_first: false,
-            search: None,
-            lease: self.lease.clone(),
-            segments,
-            copies: Vec::new(),
-            rows,
-        }
+        let rows = LoadedRows { source_rows, read_as, ..LoadedRows::default() };
+        Self { sorted: held, read, compared: self.compared, again: true, is_first: false, search: None, rows }
     }
-
-    /// The texts that the records of the load commit to: the paths of the files, the hashes of the files, that of the rows, and the path
-    /// and the hash of each compared file.
-    fn texts(&self) -> Vec<Vec<u8>> {
-        let hashes = |hash| ContentHashes::new([hash]).encode();
-        let paths = self.read.iter().map(|source| source.path.clone().into_bytes());
-        let of_files = self.read.iter().map(|source| hashes(source.hash()));
-        let compared =
-            self.compared.iter().flat_map(|file| [file.name.clone().into_bytes(), hashes(file.hash)]);
-        paths.chain(of_files).chain([hashes(self.rows.logical)]).chain(compared).collect()
-    }
-}
-
-fn all_segments(of_view: &[SegmentInfo], copies: &[CopiedRows]) -> Vec<SegmentInfo> {
-    of_view.iter().chain(copies.iter().flat_map(|copy| &copy.segments)).cloned().collect()
 }
 
 /// Returns a notice about a file that is loaded again, although the request does not say so.

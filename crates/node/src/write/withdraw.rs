@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_bulk::StagedWithdrawal;
+use lineate_bulk::{LoadCommit, StagedWithdrawal};
 use lineate_replica::Replica;
 use lineate_state::{
     LoadId,
-    command::{Command, Reply, Withdraw, WithdrawalKind, WithdrawnRows},
+    command::{Reply, WithdrawalKind, WithdrawnRows},
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
@@ -42,7 +42,7 @@ impl WithdrawRequest {
     }
 
     /// The text of the record. A record about a view does not say which rows, so the text does.
-    pub(super) fn note(&self, replica: &Replica) -> Vec<u8> {
+    fn note(&self, replica: &Replica) -> Vec<u8> {
         let WithdrawnRows::Pushed { first, last, .. } = self.rows else { return self.reason.clone().into() };
         let time = |commit_time: TimestampUs| replica.commands.clock_corrections().time_of(commit_time);
         let reason = if self.reason.is_empty() { String::new() } else { format!(": {}", self.reason) };
@@ -52,18 +52,6 @@ impl WithdrawRequest {
     /// Its part of a commit.
     pub(crate) fn stage(&self, replica: &Replica, kind: WithdrawalKind) -> StagedWithdrawal {
         StagedWithdrawal { rows: self.rows.clone(), further_loads: None, kind, note: self.note(replica) }
-    }
-
-    pub(super) fn command(&self, note: Option<Hash>, replacement: Option<Command>) -> Result<Command> {
-        let note = note.ok_or_else(|| Error::Internal("a text has no commitment".into()))?;
-        let replacement = replacement.map(Box::new);
-        Ok(Command::Withdraw(Withdraw {
-            rows: self.rows.clone(),
-            note,
-            replacement,
-            further_loads: None,
-            kind: None,
-        }))
     }
 }
 
@@ -121,28 +109,20 @@ impl Replaced {
         }
     }
 
-    /// The text of the records. `None` if nothing is withdrawn.
-    pub(super) fn note(&self, replica: &Replica) -> Option<Vec<u8>> {
-        match self {
-            Self::Rows(request) => Some(request.note(replica)),
-            Self::All(all) => (!all.loads.is_empty()).then(|| all.reason.clone().into()),
-        }
-    }
-
-    /// The command that withdraws the rows and carries out a load. `note` is the commitment to [`Self::note`].
-    pub(super) fn command(&self, note: Option<Hash>, load: Command) -> Result<Command> {
-        let mut ids = match self {
-            Self::Rows(request) => return request.command(note, Some(load)),
-            Self::All(all) => all.loads.values().copied(),
+    /// Its part of the commit of the load. `None` if nothing is withdrawn.
+    pub(super) fn stage(&self, replica: &Replica) -> Option<StagedWithdrawal> {
+        let all = match self {
+            Self::Rows(request) => return Some(request.stage(replica, WithdrawalKind::Whole)),
+            Self::All(all) => all,
         };
-        let Some(first) = ids.next() else { return Ok(load) };
-        Ok(Command::Withdraw(Withdraw {
+        let mut ids = all.loads.values().copied();
+        let first = ids.next()?;
+        Some(StagedWithdrawal {
             rows: WithdrawnRows::Load(first),
-            note: note.ok_or_else(|| Error::Internal("a text has no commitment".into()))?,
-            replacement: Some(Box::new(load)),
             further_loads: Some(ids.collect()),
-            kind: None,
-        }))
+            kind: WithdrawalKind::Whole,
+            note: all.reason.clone().into(),
+        })
     }
 }
 
@@ -155,9 +135,11 @@ pub(crate) async fn withdraw(
     principal: &Principal,
     request: &WithdrawRequest,
 ) -> Result<Hash> {
-    let texts = replica.commands.store_texts(principal, &[&request.note(replica)]).await?;
-    let command = request.command(texts.commitments().first().copied(), None)?;
-    match replica.commands.propose_with_texts(texts, None, command).await?.reply {
+    let withdrawal = Some(request.stage(replica, WithdrawalKind::Whole));
+    // No row is written, so no erasure can outdate the command.
+    let commit = LoadCommit { loads: Vec::new(), withdrawal, erasures: 0 };
+    let prepared = commit.prepare(replica, principal).await?;
+    match prepared.commit(replica, None, |unguarded| unguarded).await?.reply {
         Reply::Recorded { record } => Ok(record),
         other => Err(Error::Internal(format!("unexpected reply {other:?}"))),
     }

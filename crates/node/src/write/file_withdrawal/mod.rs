@@ -26,7 +26,7 @@ use self::{
     rivals::RivalSearch,
 };
 use super::{
-    moves::{PendingLoad, complete_loads},
+    moves::complete_loads,
     pauses::{MAX_PAUSE, Pauses},
     withdraw::WithdrawRequest,
 };
@@ -214,8 +214,7 @@ impl FileWithdrawal {
         commit.copy_files(replica).await?;
         // Most rows are checked before writers wait.
         let checked = self.check_rivals(searches.clone(), snapshot).await?;
-        let pending: Vec<PendingLoad<'_>> = commit.loads.iter_mut().map(PendingLoad::of).collect();
-        let turns = complete_loads(replica, principal, pending, Some(&newest)).await?;
+        let turns = complete_loads(replica, principal, &mut commit.loads, Some(&newest)).await?;
 
         // The state has no condition for this command, so the lock keeps writers out. The pause lets pushes wait without a permit.
         let _pause = pauses.begin(histories.iter().copied().collect());

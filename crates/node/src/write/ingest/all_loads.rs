@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use lineate_bulk::WrittenRows;
 use lineate_ledger::{Record, document::ContentHashes};
 use lineate_replica::{Cancellation, Replica, blobs::OpenedText};
-use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     LoadId, Refusal,
     command::{Advance, Command, ViewPosition},
@@ -86,8 +86,7 @@ pub(crate) async fn replace_all(
     for receiver in &receivers {
         let written = loading.write(receiver, &sources, &mut stopped).await?;
         check_has_rows(view, written.first().map_or(&[], |own| &own.rows.source_rows))?;
-        let new =
-            written.iter().map(|part| NewRows::of(&part.segments, part.rows.logical)).collect::<Vec<_>>();
+        let new = written.iter().map(|part| NewRows::of(&part.sorted)).collect::<Vec<_>>();
         let stored = match new.first() {
             Some(own) => compare(replica, view.history, &receiver.view, *own, new.get(1).copied()).await?,
             None => StoredLoads::Different,
@@ -161,9 +160,9 @@ pub(super) struct NewRows {
 }
 
 impl NewRows {
-    pub(super) fn of(segments: &[SegmentInfo], logical: Hash) -> Self {
-        let earliest = segments.iter().map(|segment| segment.event_times.min).min();
-        Self { logical, earliest_event: earliest.unwrap_or(TimestampUs::MAX) }
+    pub(super) fn of(written: &WrittenRows) -> Self {
+        let earliest = written.segments.iter().map(|segment| segment.event_times.min).min();
+        Self { logical: written.logical, earliest_event: earliest.unwrap_or(TimestampUs::MAX) }
     }
 }
 

@@ -9,7 +9,6 @@ use lineate_replica::{
 };
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{LoadId, Refusal, meta::Meta};
-use lineate_storage::blob::Lease;
 use lineate_types::{Hash, Past, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
@@ -82,7 +81,7 @@ impl Loading<'_> {
         Ok(Some(VersionSearch { view: Arc::new(view.clone()), copies, up_to }))
     }
 
-    /// Writes the rows of all files to segments, with the times from which they count. The lease keeps these segments.
+    /// Writes the rows of all files to segments, with the times from which they count.
     /// `is_for_features` says that the view has all these files, and has gained features that they contain.
     pub(super) async fn write_dated(
         &self,
@@ -92,18 +91,16 @@ impl Loading<'_> {
         is_for_features: bool,
         sender: Option<Sender>,
         stopped: &mut Option<Stopped>,
-    ) -> Result<(Lease, Segments)> {
+    ) -> Result<Segments> {
         let view = &receiver.view;
         let sending = || sender.map(|sender| (self.replica.commands.now(), sender));
-        let mut lease = self.replica.blobs.lease();
         let undated = (sending(), Arc::default());
-        let mut segments =
-            self.write_segments(receiver, &lease, sources, read, stopped.as_ref(), undated).await?;
+        let mut segments = self.write_segments(receiver, sources, read, stopped.as_ref(), undated).await?;
 
         // A repair must succeed even if stored rows cannot be read, since it may be their repair.
         let mut notices = Vec::new();
         let compared = sending();
-        let edits = match self.date(view, &segments.own, compared).await {
+        let edits = match self.date(view, &segments.own.segments, compared).await {
             Err(error) if sender == Some(Sender::Repair) && !matches!(error, Error::Invalid(_)) => {
                 self.cancellation.check()?;
                 tracing::warn!(%error, "cannot compare a load with the stored rows");
@@ -123,24 +120,25 @@ impl Loading<'_> {
 
         // The edits name rows by their positions, so the rules must stop the same rows again.
         if !edits.is_empty() {
-            lease = self.replica.blobs.lease();
+            let stopped_before = segments.rows.stopped.take();
+            // The disk need not have room for the rows twice.
+            drop(segments);
             let dated = (compared, Arc::new(edits));
-            let again = self.write_segments(receiver, &lease, sources, read, stopped.as_ref(), dated).await?;
-            if again.rows.stopped != segments.rows.stopped {
+            segments = self.write_segments(receiver, sources, read, stopped.as_ref(), dated).await?;
+            if segments.rows.stopped != stopped_before {
                 let why = format!(
                     "nothing was loaded, because the rules of {view} changed meanwhile; load the files again"
                 );
                 return Err(lineate_state::Error::Conflict(why).into());
             }
-            segments = again;
         }
         if receiver.earlier.is_none() {
             segments.rows.notices.extend(notices);
-            segments.rows.notices.extend(self.collisions(view, &segments.own).await?);
+            segments.rows.notices.extend(self.collisions(view, &segments.own.segments).await?);
         }
         let files = read.iter().map(|source| source.identity).collect();
         stopped.get_or_insert_with(|| Stopped { files, rows: segments.rows.stopped.clone() });
-        Ok((lease, Segments { overtaking, ..segments }))
+        Ok(Segments { overtaking, ..segments })
     }
 
     /// `None` if the rows are written as they are.

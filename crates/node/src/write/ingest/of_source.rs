@@ -6,12 +6,10 @@ mod planned_drift;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use lineate_bulk::StagedFile;
 use lineate_intake::{Notice, Read, Reading, read_ahead};
 use lineate_replica::{Cancellation, Replica, system};
-use lineate_state::{
-    Refusal,
-    command::{SourceDraft, SourceStep},
-};
+use lineate_state::{Refusal, command::SourceStep};
 use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
 use tokio::sync::mpsc;
 
@@ -65,8 +63,8 @@ impl SourceFile {
 /// A file of a mirrored folder, as the lineage has it.
 #[derive(Debug, Clone)]
 pub struct ComparedFile {
-    pub(super) name: String,
-    pub(super) hash: Hash,
+    name: String,
+    hash: Hash,
     bytes: u64,
     format: &'static str,
     /// Whether it is recorded even if its reading changes no row.
@@ -85,17 +83,16 @@ impl ComparedFile {
         opening.await?
     }
 
-    /// The file in a command. The rows of its load all count for the file with the differences.
-    pub(super) fn draft(&self, path: Hash, hashes: Hash) -> SourceDraft {
-        SourceDraft {
+    /// The file in a load. The rows of that all count for the file with the differences.
+    pub(super) fn staged(&self) -> StagedFile {
+        StagedFile {
+            path: self.name.clone(),
             physical: self.hash,
+            identity: self.hash,
             bytes: self.bytes,
             rows: 0,
             format: self.format.into(),
-            path,
-            hashes,
             read_as: None,
-            identity: None,
             load_name: None,
         }
     }
@@ -227,7 +224,7 @@ impl SourceLoad {
             of_version.compared = compared.as_slice();
         }
         let noticed = written.first().map(|written| written.rows.notices.clone()).unwrap_or_default();
-        let newest = written.first().filter(|written| written.view == view.id);
+        let newest = written.first().filter(|written| written.sorted.view == view.id);
         let count: u64 = newest.map_or(0, |written| written.rows.source_rows.iter().sum());
         let step = match &rows {
             SourceRows::Files(files) if count > 0 => with_seen_fields(step, replica, view, files, &noticed),

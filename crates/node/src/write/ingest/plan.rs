@@ -92,13 +92,12 @@ impl Loading<'_> {
                 stopped,
             )
             .await;
-        let (lease, Segments { own: segments, held, rows, .. }) =
+        let Segments { own, held, rows, .. } =
             written.map_err(|error| EarlierVersion::explain(receiver.earlier.as_ref(), error))?;
         let mut stored = None;
         if self.replaced.is_some() {
             check_has_rows(&receiver.view, &rows.source_rows)?;
-            let own = NewRows::of(&segments, rows.logical);
-            let held = held.map(|held| NewRows::of(&held.segments, held.logical));
+            let (own, held) = (NewRows::of(&own), held.as_ref().map(NewRows::of));
             stored = Some(compare(self.replica, asked, &receiver.view, own, held).await?);
         }
         let up_to = self.replica.commands.read_present(Freshness::default()).await?;
@@ -112,15 +111,15 @@ impl Loading<'_> {
             let load = PendingLoad {
                 replica: &replica,
                 view: &view,
-                segments: &segments,
+                segments: &own.segments,
                 stored_rows_stay: stored.is_none(),
                 up_to,
                 cancellation: &cancellation,
             };
             let changes = load.changed_values(on_keys)?;
-            let has_drift = view.identity.is_none() && !segments.is_empty();
+            let has_drift = view.identity.is_none() && !own.segments.is_empty();
             let drift = has_drift.then(|| drift::measure(&load, None, on_keys)).transpose()?;
-            drop(lease);
+            drop((own, held));
             Ok::<_, crate::Error>((changes, drift))
         });
         let (changes, drift) = comparing.await??;

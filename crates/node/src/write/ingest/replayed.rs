@@ -1,16 +1,21 @@
 //! Commits the rows of a replay. Like filled values, they are one load that names the earlier rows of its view as inputs.
 
+use lineate_bulk::LoadCommit;
 use lineate_replica::{Cancellation, ErasedKeys, Replica};
-use lineate_state::{LoadId, command::WithdrawnRows};
+use lineate_state::{
+    LoadId,
+    command::{FilledFrom, LoadKind, WithdrawalKind, WithdrawnRows},
+};
 use lineate_types::{Requester, TimestampUs, ViewDefinition};
 
 use super::{
     Loading, SourceFile, Stopped,
     of_source::{request_for, sources_of},
+    values::commit_own_copies,
 };
 use crate::{
     Error, Result,
-    api::OnProgress,
+    api::{OnProgress, Progress},
     write::{CopyGuard, Receiver, RecentNotices, Replaced, WithdrawRequest},
 };
 
@@ -24,6 +29,8 @@ pub struct ReplayLoad {
     pub up_to: TimestampUs,
     /// The first and the last commit whose place it takes, if it does.
     pub rewritten: Option<(TimestampUs, TimestampUs)>,
+    /// What becomes of the rows of these commits.
+    pub withdrawal_kind: WithdrawalKind,
     /// The erasures from before the source was read.
     pub erased: ErasedKeys,
     /// The caller that asked for the replay.
@@ -41,11 +48,12 @@ impl ReplayLoad {
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<LoadId> {
-        let Self { view, file, up_to, rewritten, erased, requester } = self;
+        let Self { view, file, up_to, rewritten, withdrawal_kind, erased, requester } = self;
         let replaced = rewritten.map(|(first, last)| WithdrawRequest {
             rows: WithdrawnRows::Rewritten { view: view.id, first, last },
             reason: format!("earlier rows were rewritten by the {}", file.name),
         });
+        let withdrawal = replaced.as_ref().map(|request| request.stage(replica, withdrawal_kind));
         let replaced = replaced.map(Replaced::Rows);
         let mut sources = sources_of(replica, &view, &[file]).await?;
         for source in std::sync::Arc::make_mut(&mut sources.files).iter_mut() {
@@ -71,8 +79,11 @@ impl ReplayLoad {
         let written = loading.write(&receiver, &sources, &mut stopped).await?.pop();
         let written = written.ok_or_else(|| Error::Internal("a replay has written no rows".into()))?;
         cancellation.check()?;
-        let (load, ..) = loading.commit_copies(guard, written, None, up_to).await?;
-        guard.finish();
-        Ok(load)
+
+        progress(Progress { phase: "committing", ..Progress::default() });
+        let kind = LoadKind::Replay(FilledFrom { view: receiver.view.id, up_to });
+        let loads = vec![loading.stage(written, kind)];
+        let commit = LoadCommit { loads, withdrawal, erasures: loading.erased.erasures().begun() };
+        Ok(commit_own_copies(guard, commit, up_to).await?.load)
     }
 }

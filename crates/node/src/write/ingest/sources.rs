@@ -5,7 +5,6 @@ use std::sync::Arc;
 use lineate_bulk::StagedFile;
 use lineate_intake::{ForeignFile, Intake, Reading};
 use lineate_replica::Replica;
-use lineate_state::command::SourceDraft;
 use lineate_types::{FileOptions, Hash, Name, TimestampUs, ViewDefinition, limits};
 
 use crate::{
@@ -174,23 +173,6 @@ impl Source {
             rows,
             format: self.format.into(),
             read_as,
-            load_name: None,
-        }
-    }
-
-    /// The file in a command, with the commitments to its path and its hash.
-    pub(super) fn draft(&self, path: Hash, hashes: Hash, rows: u64) -> SourceDraft {
-        let UploadInfo { hash: physical, bytes, .. } = self.upload.info;
-        let identity = Some(self.identity).filter(|identity| *identity != physical);
-        SourceDraft {
-            physical,
-            bytes,
-            rows,
-            format: self.format.into(),
-            path,
-            hashes,
-            read_as: None,
-            identity,
             load_name: None,
         }
     }

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use lineate_intake::{Notice, NoticeKind, Reading, folded, infer::is_point_in_time, partitions_in};
 use lineate_replica::read::distant_repeats;
 use lineate_state::meta::LoadState;
-use lineate_types::{DataType, Hash, HistoryId, TimestampUs, ViewDefinition};
+use lineate_types::{DataType, Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
 use tokio::task::spawn_blocking;
 
 use super::{
-    Loading, Replaced, Segments, Written,
+    Loading, Replaced, Segments,
     sources::{Source, Sources},
 };
 use crate::{Error, Result};
@@ -67,7 +67,7 @@ impl Loading<'_> {
             return None;
         }
         let now = default.unwrap_or_else(|| self.replica.commands.now());
-        let has_earlier = segments.own.iter().any(|info| info.event_times.min < now);
+        let has_earlier = segments.own.segments.iter().any(|info| info.event_times.min < now);
         (has_earlier && self.has_other_rows(view, read)).then(|| {
             let message = format!(
                 "`{}` already has rows, and rows that state their `{}` also change earlier labels; if they should count from now \
@@ -78,13 +78,10 @@ impl Loading<'_> {
         })
     }
 
-    /// Whether rows were dated as a first load, and their view has got other rows since.
-    pub(super) fn is_no_longer_first(&self, written: &Written<'_>) -> bool {
-        if !written.is_first {
-            return false;
-        }
-        let view = self.replica.meta().catalog().view_by_id(written.view).cloned();
-        view.is_some_and(|view| self.has_other_rows(&view, &written.read))
+    /// Whether a view has got other rows since some files were dated as its first load.
+    pub(super) fn is_no_longer_first(&self, view: ViewId, read: &[&Source]) -> bool {
+        let view = self.replica.meta().catalog().view_by_id(view).cloned();
+        view.is_some_and(|view| self.has_other_rows(&view, read))
     }
 
     /// Whether a view has rows beside those that are replaced. Its other versions count, unless they only have the same files.
@@ -144,14 +141,19 @@ impl Loading<'_> {
                  make it a feature, or drop it from the data"
             )));
         }
-        if segments.own.iter().any(|info| info.event_times.min != time || info.event_times.max != time) {
+        if segments
+            .own
+            .segments
+            .iter()
+            .any(|info| info.event_times.min != time || info.event_times.max != time)
+        {
             return Err(Error::Invalid(format!(
                 "{rule}, but some of the rows have `{}`; state it in all rows, or in none",
                 view.event_time
             )));
         }
         let (replica, cancellation) = (self.replica.clone(), self.cancellation.clone());
-        let (loaded_view, own) = (view.clone(), segments.own.clone());
+        let (loaded_view, own) = (view.clone(), segments.own.segments.clone());
         let distant =
             spawn_blocking(move || distant_repeats(&replica, &loaded_view, &own, &cancellation)).await??;
         if segments.rows.replaced > 0 || distant.rows > 0 {

@@ -7,28 +7,24 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use lineate_bulk::{
-    BatchOutcome, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RangeWriter, RuleCheck,
-    Screen, SegmentPool, SideRows, StagedLoad, Target, WrittenLoad,
-    copied::{command_of, without_files},
+    BatchOutcome, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck, Screen,
+    StagedLoad, WrittenLoad, WrittenRows,
 };
 use lineate_intake::{Notice, NoticeKind};
-use lineate_ledger::document::ContentHashes;
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     read::{MatchedValues, RowRange, ValueFiles, ViewRows},
 };
-use lineate_segment::{schema::ViewSchema, segment::SegmentInfo, versions::sort_keys};
+use lineate_segment::{schema::ViewSchema, versions::sort_keys};
 use lineate_state::{
-    LoadId, Refusal,
-    command::{FilledFrom, Load, LoadKind, Reply},
+    Refusal,
+    command::{FilledFrom, LoadKind},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{EventIdentity, Feature, Hash, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{EventIdentity, Feature, TimestampUs, VersionedName, ViewDefinition, limits};
 use tokio::task::spawn_blocking;
 
-use super::{
-    Files, LoadedRows, Loading, Sources, Written, all_segments, files::notice_of_untimed, sources::Source,
-};
+use super::{Files, LoadedRows, Sources, files::notice_of_untimed, sources::Source};
 use crate::{
     Error, Result,
     api::{FilledValues, LoadWithOptions, OnProgress, Progress},
@@ -203,29 +199,19 @@ impl ValueFill {
 
     /// Reads the files into temporary segments. Blocks.
     fn sort(&self, erased: &ErasedKeys, cancellation: &Cancellation) -> Result<(SortedValues, LoadedRows)> {
-        let (view, lease) = (self.view_of_files()?, self.replica.blobs.lease());
+        let view = self.view_of_files()?;
         let intake = self.sources.intake(&view, self.request.reading.clone());
-        let (blobs, erased) =
-            (self.replica.blobs.new_blobs(&lease), erased.of_entity(&view.project, &view.entity));
-        let target = Target { blobs: &blobs, history: view.history, schema: ViewSchema::of(&view) };
         let (filled, ignored) = self.features_to_set(&view)?;
-        let (segments, mut rows) = SegmentPool::run(&target, SegmentPool::threads(), |pool| {
-            let writer = RangeWriter::new(pool, &target.schema);
-            let (files, progress) = (&self.sources.files, &self.progress);
-            // The rules judge the whole rows, later.
-            let files = Files {
-                view: &view,
-                intake: &intake,
-                erased: &erased,
-                edits: &Default::default(),
-                dating: None,
-                steps: None,
-                files,
-                progress,
-                cancellation,
-            };
-            files.read(writer, Screen::default(), &mut |_| Ok(()))
-        })?;
+        // The copies get all other duties later, as whole rows.
+        let policy = LoadPolicy {
+            erased: ErasedRows::LeaveOutByOwnKey(erased),
+            rules: RuleCheck::Skipped,
+            dating: Dating::Kept,
+        };
+        let (files, progress) = (&self.sources.files, &self.progress);
+        let files = Files { view: &view, intake: &intake, steps: None, files, progress, cancellation };
+        let (WrittenRows { segments, lease, .. }, _, mut rows) =
+            files.write(LoadWriter::new(&self.replica, &view, policy).without_copies())?;
         if segments.iter().any(|segment| segment.tombstones > 0) {
             let why =
                 "values cannot delete rows; remove `__deleted`, and load deletions with `lineate ingest`";
@@ -305,55 +291,6 @@ impl ValueFill {
     fn stored(&self, up_to: TimestampUs) -> Result<ViewRows> {
         let range = RowRange { after: TimestampUs::MIN, up_to, buckets: 0..limits::BUCKETS };
         ViewRows::open_range(&self.replica, self.view.clone(), &range)
-    }
-}
-
-impl Loading<'_> {
-    /// Commits copies of the rows that their view had up to a time. Returns the load, its commit time and its record.
-    pub(super) async fn commit_copies(
-        &self,
-        guard: &mut CopyGuard,
-        mut written: Written<'_>,
-        held: Option<SideRows>,
-        up_to: TimestampUs,
-    ) -> Result<(LoadId, TimestampUs, Hash)> {
-        (self.progress)(Progress { phase: "committing", ..Progress::default() });
-        let commands = &self.replica.commands;
-        let of_held = held.iter().flat_map(|held| &held.segments);
-        let copies: Vec<SegmentInfo> = written.segments.iter().chain(of_held).cloned().collect();
-        commands.copy_files(&written.lease, &all_segments(&copies, &written.copies)).await?;
-        let _turns = guard.catch_up(vec![written.pending()], copies, up_to).await?;
-        let mut texts = written.texts();
-        texts.extend(held.iter().map(|held| ContentHashes::new([held.logical]).encode()));
-        texts.extend(self.replaced.and_then(|rows| rows.note(self.replica)));
-        let texts_count = texts.len();
-        let texts: Vec<&[u8]> = texts.iter().map(Vec::as_slice).collect();
-        let texts = commands.store_texts(&self.requester.principal, &texts).await?;
-        let texts = texts.knowing(self.erased.erasures().begun()).with(&written.lease);
-        let note = texts.commitments().get(texts_count - 1).copied();
-        let mut commitments = texts.commitments().to_vec().into_iter();
-        let (load, _) = self.load(written, &mut commitments)?;
-        let from = FilledFrom { view: load.view, up_to };
-        let held = held
-            .zip(commitments.next())
-            .map(|(held, hashes)| without_files(held.view, from, held.segments, hashes));
-        let loads = [Load { filled_from: Some(from), ..load }].into_iter().chain(held);
-        let mut command = command_of(loads.collect());
-        if let Some(rows) = self.replaced {
-            command = rows.command(note, command)?;
-        }
-        match commands
-            .propose_with_texts(texts, None, guard.guarded(command))
-            .await
-            .map(|answered| answered.reply)
-        {
-            Ok(Reply::Loaded { load, commit_time, record }) => Ok((load, commit_time, record)),
-            Ok(other) => Err(Error::Internal(format!("unexpected reply {other:?}"))),
-            Err(Error::Refused(Refusal::RowsErased)) => Err(conflict(ERASING)),
-            // A second key was added or removed, so the guard begins another attempt.
-            Err(Error::Refused(Refusal::CatalogChanged)) => Err(Error::Refused(Refusal::PositionChanged)),
-            Err(error) => Err(error),
-        }
     }
 }
 

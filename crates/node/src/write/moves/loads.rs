@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use lineate_bulk::{StagedLoad, Target};
+use lineate_bulk::{StagedLoad, Target, WrittenRows};
 use lineate_replica::{
     Cancellation, Replica,
     read::{HistoryRuns, ViewRows, WantedRows},
@@ -11,7 +11,6 @@ use lineate_segment::{
     schema::ViewSchema,
     segment::{Segment, SegmentInfo, TimeRange},
 };
-use lineate_state::command::CopiedRows;
 use lineate_storage::blob::Lease;
 use lineate_types::{HistoryId, Principal, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
@@ -19,19 +18,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{PENDING, WriteTurns, search::VersionSearch, stored_times::present};
 use crate::{Result, write::copy_writer::CopyWriter};
-
-/// The rows of a load for one history. They are written, but not committed.
-pub(crate) struct PendingLoad<'a> {
-    pub(crate) lease: &'a Lease,
-    pub(crate) segments: &'a [SegmentInfo],
-    pub(crate) copies: &'a mut Vec<CopiedRows>,
-}
-
-impl<'a> PendingLoad<'a> {
-    pub(crate) fn of(load: &'a mut StagedLoad) -> Self {
-        Self { lease: &load.rows.lease, segments: &load.rows.segments, copies: &mut load.rows.copies }
-    }
-}
 
 /// A load and one of its copies.
 #[derive(Clone)]
@@ -50,12 +36,13 @@ struct LoadedCopy {
 pub(crate) async fn complete_loads(
     replica: &Replica,
     principal: &Principal,
-    loads: Vec<PendingLoad<'_>>,
+    loads: &mut [StagedLoad],
     dated: Option<&ViewDefinition>,
 ) -> Result<WriteTurns> {
     let mut searches: Vec<(LoadedCopy, &mut Vec<SegmentInfo>)> = Vec::new();
     let mut latest_times: BTreeMap<HistoryId, TimestampUs> = BTreeMap::new();
-    for PendingLoad { lease, segments, copies } in loads {
+    for load in loads {
+        let WrittenRows { lease, segments, copies, .. } = &mut load.rows;
         for rows in copies {
             let copy = replica.meta().catalog().view_by_id(rows.view).cloned();
             let Some(copy) = copy.filter(|copy| copy.copy_identity().is_some()) else { continue };

@@ -15,7 +15,7 @@ use lineate_types::{Principal, TimestampUs, ViewDefinition};
 use tokio::sync::RwLockWriteGuard;
 
 pub(crate) use self::{
-    loads::{PendingLoad, complete_loads},
+    loads::complete_loads,
     pushes::{complete_push, edit_writes},
     search::add_to_new_copy,
 };

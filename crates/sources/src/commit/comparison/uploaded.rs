@@ -13,7 +13,7 @@ use lineate_node::{
 };
 use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
-use lineate_state::catalog::sources::is_timed_by_source;
+use lineate_state::{catalog::sources::is_timed_by_source, command::WithdrawalKind};
 use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
@@ -141,7 +141,7 @@ async fn rewrite(
     let plan = spawn_blocking(move || {
         let (rules, origins) = planning.rules(&version, up_to);
         let mut comparison = planning.comparison(&version, &origins, up_to, &erased_keys)?;
-        // `KnownTimeGaps` knows the rewrite by these words.
+        // Below level 20, where a withdrawal cannot state its kind, `KnownTimeGaps` knows the rewrite by these words.
         comparison.origin = format!("remaining rows of {}", planning.how.name);
         comparison.plan_rewrite(&rules, &origins)
     });
@@ -149,7 +149,15 @@ async fn rewrite(
     let rewritten = Some((TimestampUs(lost.first_commit), TimestampUs(lost.last_commit)));
     let requester = Requester::from(&work.requester.principal);
     let view = ViewDefinition { files: None, ..view };
-    let load = ReplayLoad { view, file, up_to, rewritten, erased, requester };
+    let load = ReplayLoad {
+        view,
+        file,
+        up_to,
+        rewritten,
+        withdrawal_kind: WithdrawalKind::Removal,
+        erased,
+        requester,
+    };
     load.run(node.replica(), node.writes().notices(), guard, progress, cancellation).await?;
     Ok(())
 }

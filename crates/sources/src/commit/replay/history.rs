@@ -15,6 +15,7 @@ use lineate_replica::{Cancellation, ErasedKeys};
 use lineate_state::{
     LoadId,
     catalog::sources::{Changes, Known, Origin},
+    command::WithdrawalKind,
 };
 use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
@@ -364,7 +365,15 @@ impl ReplayWork {
         self.check_current().await?;
         let erased = self.erased.clone();
         let rewritten = rewritten_from.map(|first| (first, up_to));
-        let load = ReplayLoad { view, file, up_to, rewritten, erased, requester: Requester::from(principal) };
+        let load = ReplayLoad {
+            view,
+            file,
+            up_to,
+            rewritten,
+            withdrawal_kind: WithdrawalKind::Replay,
+            erased,
+            requester: Requester::from(principal),
+        };
         let load = load
             .run(self.node.replica(), self.node.writes().notices(), guard, progress, cancellation)
             .await?;

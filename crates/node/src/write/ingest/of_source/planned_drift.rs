@@ -57,9 +57,8 @@ impl SourceRows {
             let (read, known) = loading.missing(receiver, sources).await?;
             let sender = loading.sender(&receiver.view, &read, &known);
             replica.commands.check_space()?;
-            let (lease, segments) =
-                loading.write_dated(receiver, sources, &read, false, sender, &mut stopped).await?;
-            if segments.own.is_empty() {
+            let written = loading.write_dated(receiver, sources, &read, false, sender, &mut stopped).await?;
+            if written.own.segments.is_empty() {
                 continue;
             }
 
@@ -71,7 +70,7 @@ impl SourceRows {
                 let load = PendingLoad {
                     replica: &replica,
                     view: &view,
-                    segments: &segments.own,
+                    segments: &written.own.segments,
                     stored_rows_stay: true,
                     up_to,
                     cancellation: &cancellation,
@@ -80,7 +79,7 @@ impl SourceRows {
                     progress(Progress { phase: "measuring drift", done, total: None, unit: "rows", rows: 0 })
                 };
                 let drift = drift::measure(&load, is_in_table.as_deref(), on_keys);
-                drop(lease);
+                drop(written);
                 drift.map(|drift| (view, drift))
             });
             measured.push(measuring.await??);

@@ -1,29 +1,6 @@
-//! Commits rows that were copied from a view, such as those of a fill. They are loads without files.
+//! Finds a feature of one view version in another.
 
-use lineate_segment::segment::SegmentInfo;
-use lineate_state::command::{Command, FilledFrom, Load};
-use lineate_types::{Feature, Hash, ViewDefinition, ViewId};
-
-/// A load of copied rows.
-pub fn without_files(view: ViewId, from: FilledFrom, segments: Vec<SegmentInfo>, hashes: Hash) -> Load {
-    Load {
-        view,
-        sources: Vec::new(),
-        again: false,
-        hashes,
-        segments,
-        run: None,
-        filled_from: Some(from),
-        restates: None,
-        kind: None,
-        copies: None,
-    }
-}
-
-/// The command for some loads, the first of which was asked for.
-pub fn command_of(loads: Vec<Load>) -> Command {
-    <[Load; 1]>::try_from(loads).map_or_else(Command::LoadAll, |[load]| Command::Load(load))
-}
+use lineate_types::{Feature, ViewDefinition};
 
 /// The feature of the earlier version whose values a feature has: the one with the same stored column, so that renamed features are found.
 /// Otherwise the one of the same name, unless it was renamed to another one. In another view, the one of the same name.
