@@ -1,10 +1,11 @@
 //! Writes many rows as segments, with limited memory: those of a load, a fill or a refresh.
 //!
-//! A [`Screen`] applies the rules of a view. A [`RangeWriter`] distributes canonical rows to sorters, and a [`SegmentPool`] sorts and writes these in parallel.
+//! Every route writes through a [`LoadWriter`], and commits through a [`LoadCommit`] (`docs/design/loads.md`). A [`Screen`] applies the rules
+//! of a view. Then `range_writer` distributes the rows to sorters, and `segment_pool` sorts and writes these in parallel.
 //!
 //! Invariant: the segments depend only on the rows and their order.
 //!
-//! Deliberately absent: reading files, and committing their loads (see `lineate-node`).
+//! Deliberately absent: reading files, and guards against concurrent writes (see `lineate-node`).
 
 mod collapsed_events;
 mod created_times;
@@ -23,9 +24,6 @@ pub use held_rows::{Fate, HeldRows};
 pub use load::{BatchOutcome, LoadSink, PreparedBatch, RowCounts, RowPreparer, RowWriter};
 pub use load::{Dating, ErasedRows, LoadPolicy, LoadWriter, RuleCheck, WrittenLoad, WrittenRows};
 pub use load::{LoadCommit, PreparedCommit, StagedFile, StagedLoad, StagedWithdrawal};
-pub use range_writer::RangeWriter;
 pub use same_feature::same_feature;
 pub use screen::{HeldView, Screen, Screened};
-pub use segment_pool::{SegmentPool, Target, Written};
-pub use side_rows::{SideRows, TakeRows, with_side_rows};
-pub use slicer::{Slicer, Slices};
+pub use segment_pool::{Target, Written};

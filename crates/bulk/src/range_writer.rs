@@ -28,7 +28,7 @@ use super::{
 use lineate_replica::{MemoryLimit, Result};
 
 /// Sorts the canonical rows of a load, and passes sorted parts to a pool.
-pub struct RangeWriter<'a> {
+pub(crate) struct RangeWriter<'a> {
     pool: &'a SegmentPool,
     schema: &'a ViewSchema,
     bounds: WriterBounds,
@@ -88,7 +88,7 @@ impl WriterBounds {
 
 impl<'a> RangeWriter<'a> {
     /// A writer with its pool's share of the default limits.
-    pub fn new(pool: &'a SegmentPool, schema: &'a ViewSchema) -> Self {
+    pub(crate) fn new(pool: &'a SegmentPool, schema: &'a ViewSchema) -> Self {
         Self::with_bounds(pool, schema, WriterBounds::share(pool.shares()))
     }
 
@@ -107,14 +107,14 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// The same writer, which also passes its events to the writers of their copies.
-    pub fn with_copies(self, copies: Vec<Self>) -> Self {
+    pub(crate) fn with_copies(self, copies: Vec<Self>) -> Self {
         let writer = Self { copies, ..self };
         Self { slicer: writer.slicer(), ..writer }
     }
 
     /// Names the columns that identify events, before any row is added. A row then counts as replaced only by a later one with the same id
     /// and other values.
-    pub fn set_event_ids(&self, ids: Vec<Field>) {
+    pub(crate) fn set_event_ids(&self, ids: Vec<Field>) {
         self.pool.set_event_ids(Arc::new(Schema::new(ids)));
     }
 
@@ -122,20 +122,20 @@ impl<'a> RangeWriter<'a> {
     ///
     /// # Errors
     /// Returns an error if a segment cannot be written.
-    pub fn push(&mut self, batch: &RecordBatch) -> Result<()> {
+    pub(crate) fn push(&mut self, batch: &RecordBatch) -> Result<()> {
         let slices = self.slicer.slice(batch)?;
         self.push_slices(slices)
     }
 
     /// Returns a slicer for this writer and its copies. It is for a caller that passes all rows to [`Self::push_slices`].
-    pub fn slicer(&self) -> Slicer<'a> {
+    pub(crate) fn slicer(&self) -> Slicer<'a> {
         let mut slicer = Slicer::new(self.schema, self.bounds.slice_bytes);
         slicer.copies = self.copies.iter().map(Self::slicer).collect();
         slicer
     }
 
     /// Like [`Self::push`], for rows that were prepared.
-    pub fn push_slices(&mut self, slices: Slices) -> Result<()> {
+    pub(crate) fn push_slices(&mut self, slices: Slices) -> Result<()> {
         self.copies.iter_mut().zip(slices.copies).try_for_each(|(copy, slices)| copy.push_slices(slices))?;
         slices.own.into_iter().try_for_each(|slice| self.push_slice(slice))
     }
@@ -200,7 +200,7 @@ impl<'a> RangeWriter<'a> {
     }
 
     /// The number of rows so far.
-    pub fn rows(&self) -> u64 {
+    pub(crate) fn rows(&self) -> u64 {
         self.rows
     }
 
@@ -209,7 +209,7 @@ impl<'a> RangeWriter<'a> {
     ///
     /// # Errors
     /// Returns an error if a segment cannot be written.
-    pub fn finish(mut self, mut on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
+    pub(crate) fn finish(mut self, mut on_segment: impl FnMut(Written) -> Result<()>) -> Result<u64> {
         let (pool, copies) = (self.pool, std::mem::take(&mut self.copies));
         let pools = [self].into_iter().chain(copies).map(Self::queue_rest).collect::<Result<Vec<_>>>()?;
         let (mut before, of) = (0, pools.iter().map(|pool| pool.queued()).sum());

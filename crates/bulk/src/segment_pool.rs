@@ -42,7 +42,7 @@ pub struct Target<'a> {
 }
 
 /// The queue of the pool.
-pub struct SegmentPool {
+pub(crate) struct SegmentPool {
     /// The maximum number of threads that sort and write at a time.
     sorting_threads: usize,
     /// The number of pools that share the memory of one load.
@@ -91,7 +91,7 @@ impl SegmentPool {
     ///
     /// # Errors
     /// Returns the error of `work`.
-    pub fn run<T>(
+    pub(crate) fn run<T>(
         target: &Target<'_>,
         threads: usize,
         work: impl FnOnce(&Self) -> Result<T>,
@@ -105,7 +105,7 @@ impl SegmentPool {
     ///
     /// # Errors
     /// Returns the error of `work`.
-    pub fn run_with_copies<T>(
+    pub(crate) fn run_with_copies<T>(
         target: &Target<'_>,
         copies: &[Target<'_>],
         threads: usize,
@@ -145,7 +145,7 @@ impl SegmentPool {
     }
 
     /// The usual number of threads that sort and write at a time.
-    pub fn threads() -> usize {
+    pub(crate) fn threads() -> usize {
         // Linux answers from several files, which is slow beside a small load.
         static CORES: LazyLock<usize> =
             LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));

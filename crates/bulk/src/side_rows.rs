@@ -7,30 +7,34 @@ use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema, segment::Se
 use lineate_storage::blob::BlobStore;
 use lineate_types::{Hash, ViewDefinition, ViewId};
 
-use crate::{RangeWriter, SegmentPool, Target, range_writer::WriterBounds};
+use crate::{
+    Target,
+    range_writer::{RangeWriter, WriterBounds},
+    segment_pool::SegmentPool,
+};
 
 /// The share of a load's memory that they get beside it.
 const SHARE: usize = 4;
 
 /// Takes canonical rows.
-pub type TakeRows<'t> = dyn FnMut(&RecordBatch) -> Result<()> + 't;
+pub(crate) type TakeRows<'t> = dyn FnMut(&RecordBatch) -> Result<()> + 't;
 
 /// The rows that were written for the second view, at least one.
 #[derive(Debug)]
-pub struct SideRows {
+pub(crate) struct SideRows {
     /// The view version.
-    pub view: ViewId,
+    pub(crate) view: ViewId,
     /// Their segments.
-    pub segments: Vec<SegmentInfo>,
+    pub(crate) segments: Vec<SegmentInfo>,
     /// Their logical hash, in the order in which they came.
-    pub logical: Hash,
+    pub(crate) logical: Hash,
 }
 
 /// Runs `work`, and writes the rows that it passes on as segments of a view. Without a view, it must pass none.
 ///
 /// # Errors
 /// Those of `work`, or a segment cannot be written.
-pub fn with_side_rows<T>(
+pub(crate) fn with_side_rows<T>(
     blobs: &dyn BlobStore,
     view: Option<&ViewDefinition>,
     work: impl FnOnce(&mut TakeRows<'_>) -> Result<T>,

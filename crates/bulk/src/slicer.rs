@@ -9,8 +9,8 @@ use lineate_state::rows::copy_rows;
 
 use lineate_replica::Result;
 
-/// Prepares one batch after the other for a [`RangeWriter`](super::RangeWriter).
-pub struct Slicer<'a> {
+/// Prepares one batch after the other for a [`RangeWriter`](crate::range_writer::RangeWriter).
+pub(crate) struct Slicer<'a> {
     schema: &'a ViewSchema,
     /// The maximum size of a slice, unless it is a single row.
     slice_bytes: usize,
@@ -21,7 +21,7 @@ pub struct Slicer<'a> {
 }
 
 /// The slices of a batch, and those of its copies.
-pub struct Slices {
+pub(crate) struct Slices {
     pub(crate) own: Vec<Slice>,
     pub(crate) copies: Vec<Self>,
 }
@@ -43,7 +43,7 @@ impl<'a> Slicer<'a> {
     ///
     /// # Errors
     /// Returns an error if a key is too long.
-    pub fn slice(&mut self, batch: &RecordBatch) -> Result<Slices> {
+    pub(crate) fn slice(&mut self, batch: &RecordBatch) -> Result<Slices> {
         let copies = self.copies.iter_mut().map(|copy| copy.slice(&copy_rows(batch, copy.schema)?));
         let mut slices = Slices { own: Vec::new(), copies: copies.collect::<Result<_>>()? };
         let mut waiting = vec![batch.clone()];

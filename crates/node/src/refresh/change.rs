@@ -10,11 +10,11 @@ use std::{
 };
 
 use arrow::datatypes::SchemaRef;
-use lineate_bulk::{RangeWriter, SegmentPool, Target};
-use lineate_ledger::document::ContentHashes;
+use lineate_bulk::{
+    Dating, ErasedRows, LoadCommit, LoadPolicy, LoadWriter, RuleCheck, StagedLoad, WrittenRows,
+};
 use lineate_replica::{Cancellation, ErasedKeys, Replica, read::Snapshot};
 use lineate_segment::{
-    logical_hash::TableHasher,
     run::RowSource,
     schema::ViewSchema,
     segment::{Segment, SegmentInfo, TimeRange},
@@ -22,10 +22,10 @@ use lineate_segment::{
 use lineate_state::{
     LoadId,
     command::{
-        Advance, Command, Load, RefreshChange, RefreshPosition, Reply, ViewPosition, Withdraw, WithdrawnRows,
+        Advance, Command, LoadKind, RefreshChange, RefreshPosition, Reply, ViewPosition, WithdrawalKind,
+        WithdrawnRows,
     },
 };
-use lineate_storage::blob::Lease;
 use lineate_types::{BucketRange, Hash, HistoryId, Principal, TimestampUs, ViewDefinition, Withdrawals};
 use tokio::runtime::Handle;
 
@@ -36,6 +36,7 @@ use super::{
 use crate::{
     Error, Node, Result,
     api::{OnProgress, Progress},
+    write::{WithdrawRequest, progress::report_segments},
 };
 
 /// How many keys are read at a time.
@@ -62,14 +63,6 @@ pub(super) struct HistoryChange {
     withdrawn: Withdrawals,
     /// The event times of inputs that the result depends on. It is only set for the command that adds a result.
     pub(super) scanned_times: BTreeMap<HistoryId, TimeRange>,
-}
-
-/// Rows in segments that are not committed yet.
-pub(super) struct WrittenRows {
-    pub(super) segments: Vec<SegmentInfo>,
-    /// The logical hash of all rows, in the order of their ordinals.
-    logical: Hash,
-    lease: Lease,
 }
 
 /// How many keys a refresh has.
@@ -367,35 +360,25 @@ impl HistoryChange {
         cancellation: &Cancellation,
         produce: impl FnOnce(&mut Take<'_>) -> Result<T>,
     ) -> Result<(WrittenRows, T)> {
-        let (lease, schema) = (self.replica.blobs.lease(), ViewSchema::of(&self.view));
-        let blobs = self.replica.blobs.new_blobs(&lease);
-        let target = Target { blobs: &blobs, history: self.view.history, schema: schema.clone() };
-        let mut hasher = TableHasher::new(schema.arrow())?;
-        let (segments, produced) = SegmentPool::run(&target, SegmentPool::threads(), |pool| {
-            let mut writer = RangeWriter::new(pool, &schema);
-            let produced = produce(&mut |batch| {
-                if batch.num_rows() > 0 {
-                    hasher.update(batch)?;
-                    writer.push(batch)?;
-                }
-                cancellation.check()
-            })?;
-            writer.finish(|written| {
-                let (done, total) = (written.segments as u64, Some(written.of as u64));
-                (self.progress)(Progress {
-                    phase: "sorting and storing",
-                    done,
-                    total,
-                    unit: "segments",
-                    rows: 0,
-                });
-                cancellation.check()
-            })?;
-            Ok(produced)
-        })?;
-        self.replica.written.add_new(&segments);
+        let policy = LoadPolicy {
+            // `RefreshRows` leaves them out, before the keys of the result are counted.
+            erased: ErasedRows::Absent,
+            // No rule judges the result of a query.
+            rules: RuleCheck::Skipped,
+            // All rows have the times of their refresh.
+            dating: Dating::Kept,
+        };
+        let (written, produced) = LoadWriter::new(&self.replica, &self.view, policy).write(
+            |sink| {
+                produce(&mut |batch| {
+                    sink.push(batch.clone())?;
+                    cancellation.check()
+                })
+            },
+            report_segments(&self.progress, cancellation),
+        )?;
         cancellation.check()?;
-        Ok((WrittenRows { segments, logical: hasher.finish(), lease }, produced))
+        Ok((written.own, produced))
     }
 
     /// The position after a command about the refresh for a time.
@@ -426,53 +409,25 @@ impl HistoryChange {
         change: RefreshChange,
         written: Option<WrittenRows>,
     ) -> Result<Reply> {
-        let (commands, view) = (&self.replica.commands, self.view.id);
-        if let Some(written) = &written {
-            commands.copy_files(&written.lease, &written.segments).await?;
-        }
         let withdrawal =
-            self.withdrawal.as_ref().filter(|_| !matches!(change, RefreshChange::Tombstones { .. }));
-        let hashes = written.as_ref().map(|written| ContentHashes::new([written.logical]).encode());
-        let reason = withdrawal.map(|(_, reason)| reason.as_bytes());
-        let texts: Vec<&[u8]> = hashes.as_deref().into_iter().chain(reason).collect();
-        let mut texts = commands.store_texts(&self.principal, &texts).await?.knowing(self.erasures);
-        let (first, last) = (texts.commitments().first().copied(), texts.commitments().last().copied());
-        let mut command = None;
-        if let Some((WrittenRows { segments, lease, .. }, hashes)) = written.zip(first) {
-            texts = texts.with(&lease);
-            let sources = Vec::new();
-            let load = Load {
-                view,
-                sources,
-                again: false,
-                hashes,
-                segments,
-                run: None,
-                filled_from: None,
-                restates: None,
-                kind: None,
-                copies: None,
-            };
-            command = Some(Box::new(Command::Load(load)));
-        }
-        if let Some(((load, _), note)) = withdrawal.zip(last) {
-            let withdraw = Withdraw {
-                rows: WithdrawnRows::Load(*load),
-                note,
-                replacement: command,
-                further_loads: None,
-                kind: None,
-            };
-            command = Some(Box::new(Command::Withdraw(withdraw)));
-        }
-        let command =
-            command.ok_or_else(|| Error::Internal("a refresh has neither rows nor a withdrawal".into()))?;
+            self.withdrawal.clone().filter(|_| !matches!(change, RefreshChange::Tombstones { .. }));
+        let withdrawal = withdrawal.map(|(load, reason)| {
+            WithdrawRequest { rows: WithdrawnRows::Load(load), reason }
+                .stage(&self.replica, WithdrawalKind::Whole)
+        });
+        let load = written.map(|rows| StagedLoad::without_files(rows, LoadKind::Refresh(Some(next.at))));
+        let commit = LoadCommit { loads: load.into_iter().collect(), withdrawal, erasures: self.erasures };
+        commit.copy_files(&self.replica).await?;
+        let prepared = commit.prepare(&self.replica, &self.principal).await?;
+
         let next = if self.scanned_times.is_empty() {
             ViewPosition::Changed(next, change)
         } else {
             ViewPosition::Scanned(next, change, self.scanned_times.clone())
         };
-        let advance = Advance { view, expected: self.position.map(ViewPosition::Refresh), next, command };
-        Ok(commands.propose_with_texts(texts, None, Command::Advance(advance)).await?.reply)
+        let (view, expected) = (self.view.id, self.position.map(ViewPosition::Refresh));
+        let advance =
+            |command| Command::Advance(Advance { view, expected, next, command: Box::new(command) });
+        Ok(prepared.commit(&self.replica, None, advance).await?.reply)
     }
 }
