@@ -1,16 +1,14 @@
-"""Definitions from the descriptions of a server. Applying one of them changes nothing."""
+"""Definitions from the documents of a server, which are definition files in JSON. Applying one changes nothing."""
 
 from __future__ import annotations
 
+import dataclasses
 import datetime
-import itertools
 import json
-import re
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ._times import from_us
+from ._times import Time, from_us, to_us
 from .definitions import (
     Accept,
     Aggregate,
@@ -31,167 +29,104 @@ from .definitions import (
     TopK,
     Variance,
     View,
-    duration_text,
+    duration_us,
 )
 from .errors import UnsupportedError
-from .files import _of_message
+from .files import FileOptions
 
 _FUNCTIONS = {
     one._FUNCTION: one
     for one in (Count, Sum, Avg, Min, Max, Variance, Distinct, Percentile, LastK, TopK, Mode, Histogram)
 }
-_NO_OFFSET = "0d"
 
 
-def view_of(found: Any) -> View:
-    """A view that has rows."""
-    times = {"ttl": found.ttl_us, "retention": found.retention_us, "fresh": found.fresh_us}
-    common: dict[str, Any] = {key: _duration(us) for key, us in times.items() if found.HasField(f"{key}_us")}
-    common |= _annotations(found)
-    if found.HasField("sql"):
-        return View(found.name, _entity(found), sql=found.sql, refresh=_schedule(found), **common)
-    sources = dict(found.sources)
-    created_time = found.created_time or None
-    if sources.get(created_time, "").startswith(f"{found.event_time} + "):
-        # It follows from the event time, as in `date + 1d`.
-        created_time = sources.pop(created_time)
-    descriptions = dict(found.annotations.columns)
-    features = {
-        column.name: Feature(column.type, sources.pop(column.name, None), description=descriptions.get(column.name))
-        for column in found.features
-    }
-    if found.HasField("identity"):
-        common["identity"] = "row" if found.identity.is_row else list(found.identity.features)
-    return View(
-        found.name,
-        _entity(found),
-        {name: feature.type if feature == Feature(feature.type) else feature for name, feature in features.items()},
-        event_time=found.event_time,
-        created_time=created_time,
-        past=found.past or None,
-        unique_ids=found.unique_ids or None,
-        naive_times="utc" if found.naive_times_are_utc else None,
-        sources=sources,
-        files=_of_message(found.file_options) if found.HasField("file_options") else None,
-        source=_source(found.source) if found.HasField("source") else None,
-        rules=[Rule(rule.name, rule.check, rule.otherwise) for rule in found.rules],
-        **common,
-    )
-
-
-def aggregates_of(found: Any, events: Any) -> Aggregates:
-    """A view of aggregates. The server has a feature for each bucket, window and offset, which are joined again.
+def view_of(described: Any) -> View | Aggregates:
+    """The view in a reply of `Describe`. A setting of its document becomes the argument with the same name.
 
     Raises:
-        UnsupportedError: `Aggregates` cannot say the same.
+        UnsupportedError: This package cannot say the same, so applying the result would change the view.
     """
-    types = {column.name: column.type for column in (*events.keys, *events.features)}
-    parts = [
-        _part(found, column.name, aggregate, types)
-        for column, aggregate in zip(found.features, found.aggregates, strict=True)
-    ]
-    features: dict[str, Aggregate] = {}
-    for name, group in itertools.groupby(parts, key=lambda part: part[0]):
-        joined = _joined([aggregate for _, aggregate in group])
-        if joined is None or name in features:
+    resolved = described.view
+    (settings,) = json.loads(described.document)["views"]
+    arguments = _converted(settings, _VIEW_SETTINGS)
+    arguments["entity"] = Entity(resolved.entity, {key.name: key.type for key in resolved.keys})
+    if "aggregates" in arguments:
+        arguments["features"] = _aggregates(resolved.name, arguments.pop("aggregates"))
+        # With its version, so that the object of an earlier version keeps its events.
+        arguments["events"] = resolved.events
+        return _build(Aggregates, arguments)
+    arguments["sources"] = arguments.pop("from", {})
+    if "sql" not in arguments:
+        # `View` has a default for it. In a file, a view that names none has no times.
+        arguments.setdefault("event_time", "")
+    return _build(View, arguments)
+
+
+def _build[Built](kind: type[Built], arguments: Mapping[str, Any]) -> Built:
+    assert dataclasses.is_dataclass(kind)
+    if unknown := arguments.keys() - {field.name for field in dataclasses.fields(kind)}:
+        raise UnsupportedError(f"this package does not know the setting `{min(unknown)}`; upgrade it")
+    return kind(**arguments)
+
+
+def _converted(settings: Mapping[str, Any], conversions: Mapping[str, Callable[[Any], Any]]) -> dict[str, Any]:
+    return {name: conversions[name](value) if name in conversions else value for name, value in settings.items()}
+
+
+def _aggregates(view: str, listed: Sequence[Mapping[str, Any]]) -> dict[str, Aggregate]:
+    aggregates: dict[str, Aggregate] = {}
+    for settings in listed:
+        arguments = dict(settings)
+        name = arguments.pop("name")
+        if name in aggregates:
             raise UnsupportedError(
-                f"view `{found.name}` has several aggregates that are called `{name}`, which a dictionary cannot hold; "
-                "`lineate show` shows them"
+                f"view `{view}` has several aggregates that are called `{name}`, which a dictionary cannot hold; "
+                f"`lineate show view:{view} --format yaml` exports them"
             )
-        features[name] = joined
-    return Aggregates(found.name, _entity(found), found.events, features, **_annotations(found))
+        function = next((function for function in _FUNCTIONS if function in arguments), None)
+        if function is None:
+            raise UnsupportedError(f"this package does not know the function of `{name}` in view `{view}`; upgrade it")
+        arguments["value"] = arguments.pop(function)
+        aggregates[name] = _build(_FUNCTIONS[function], arguments)
+    return aggregates
 
 
-def _part(view: Any, feature: str, found: Any, types: Mapping[str, str]) -> tuple[str, Aggregate]:
-    """The aggregate that has only this feature, with its name."""
-    function = found.function.removesuffix("_by")
-    if function not in _FUNCTIONS:
-        raise UnsupportedError(f"this package does not know `{found.function}` in view `{view.name}`; upgrade it")
-    # The name ends with the words of the values of its bucket, with its window, and with its offset if it has one.
-    start, offset = feature.rsplit("_before_", 1) if found.offset_us else (feature, _NO_OFFSET)
-    texts = found.bucket.values()
-    words = sum(len(re.findall("[A-Za-z0-9]+", text)) + bool(re.fullmatch("-0*[1-9][0-9]*", text)) for text in texts)
-    name, *_, window = start.rsplit("_", words + 1)
-    parameters = {parameter: getattr(found, parameter) for parameter in ("at", "k") if found.HasField(parameter)}
-    if found.unique:
-        parameters["unique"] = True
-    if found.keeps_nulls:
-        parameters["nulls"] = "keep"
-    if found.HasField("step_us"):
-        parameters["step"] = duration_text(_duration(found.step_us))
-    if found.HasField("half_life_us"):
-        parameters["half_life"] = duration_text(_duration(found.half_life_us))
-    return name, _FUNCTIONS[function](
-        found.value,
-        over=[window],
-        offset=[offset],
-        by=found.by or None,
-        where=found.filter or None,
-        for_each={column: [_value(text, types[column])] for column, text in sorted(found.bucket.items())},
-        description=view.annotations.columns.get(feature),
-        **parameters,
-    )
+def _features(listed: Sequence[Mapping[str, str]]) -> dict[str, str | Feature]:
+    features: dict[str, str | Feature] = {}
+    for settings in listed:
+        feature = Feature(settings["type"], settings.get("from"), description=settings.get("description"))
+        features[settings["name"]] = feature.type if feature == Feature(feature.type) else feature
+    return features
 
 
-def _joined(parts: Sequence[Any]) -> Aggregate | None:
-    """The aggregate that has exactly the features of these, in their order; none if there is no such one."""
-    first: Aggregate = parts[0]
-    if any(part.for_each.keys() != first.for_each.keys() for part in parts):
-        return None
-    over = list(dict.fromkeys(part.over[0] for part in parts))
-    offsets = list(dict.fromkeys(part.offset[0] for part in parts))
-    for_each = {column: list(dict.fromkeys(part.for_each[column][0] for part in parts)) for column in first.for_each}
-    expanded = [
-        replace(
-            first,
-            over=[window],
-            offset=[offset],
-            for_each={column: [one] for column, one in zip(for_each, values, strict=True)},
-        )
-        for *values, window, offset in itertools.product(*for_each.values(), over, offsets)
-    ]
-    joined = replace(first, over=over, offset=None if offsets == [_NO_OFFSET] else offsets, for_each=for_each)
-    return joined if expanded == list(parts) else None
+def _schedule(refresh: Mapping[str, str]) -> Any:
+    schedule = _converted(refresh, {"every": _duration, "since": _time, "until": _time})
+    return schedule if "since" in schedule else schedule["every"]
 
 
-def _value(text: str, data_type: str) -> str | int | bool:
-    if data_type == "string":
-        return text
-    return text == "true" if data_type == "bool" else int(text)
+def _source(source: Mapping[str, Any]) -> dict[str, Any]:
+    return _converted(source, {"every": _duration, "settle": _duration, "compare": _duration, "since": _time})
 
 
-def _schedule(found: Any) -> datetime.timedelta | dict[str, Any] | None:
-    if not found.HasField("refresh_every_us"):
-        return None
-    every = _duration(found.refresh_every_us)
-    if not found.HasField("refresh_since_us"):
-        return every
-    until = {"until": from_us(found.refresh_until_us)} if found.HasField("refresh_until_us") else {}
-    return {"every": every, "since": from_us(found.refresh_since_us), **until}
+def _duration(text: str) -> datetime.timedelta:
+    return datetime.timedelta(microseconds=duration_us(text))
 
 
-def _source(found: Any) -> dict[str, Any]:
-    names = filter(found.HasField, ("files", "topic", "format", "table", "cursor", "delta", "changes", "max_drift"))
-    source = {name: getattr(found, name) for name in ("connection", *names)}
-    times = {"every": found.every_us, "settle": found.settle_us, "compare": found.compare_us}
-    source |= {name: _duration(us) for name, us in times.items() if found.HasField(f"{name}_us")}
-    source |= {"since": from_us(found.since_us)} if found.HasField("since_us") else {}
-    conditions = {"where": found.where_json, "deleted": found.deleted_json}
-    source |= {name: json.loads(text) for name, text in conditions.items() if text}
-    # Only a view with a created time may state it.
-    return source | ({} if found.known == "arrival" else {"known": found.known})
+def _time(text: str) -> Time:
+    time_us = to_us(text)
+    assert time_us is not None
+    return from_us(time_us)
 
 
-def _entity(view: Any) -> Entity:
-    return Entity(view.entity, {column.name: column.type for column in view.keys})
-
-
-def _annotations(view: Any) -> dict[str, Any]:
-    found = view.annotations
-    accept = [Accept(one.kind, one.feature or None, why=one.why) for one in view.accept]
-    described = {"owner": found.owner or None, "description": found.description or None, "tags": dict(found.tags)}
-    return described | {"accept": accept}
-
-
-def _duration(duration_us: int) -> datetime.timedelta:
-    return datetime.timedelta(microseconds=duration_us)
+_VIEW_SETTINGS: dict[str, Callable[[Any], Any]] = {
+    "ttl": _duration,
+    "retention": _duration,
+    "fresh": _duration,
+    "features": _features,
+    "refresh": _schedule,
+    "source": _source,
+    "files": lambda files: _build(FileOptions, files),
+    "rules": lambda rules: [Rule(rule["name"], rule["check"], rule["else"]) for rule in rules],
+    "accept": lambda accept: [_build(Accept, finding) for finding in accept],
+}
+"""The settings that have another type in Python than in a file. All others are passed as they are."""

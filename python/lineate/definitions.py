@@ -201,6 +201,8 @@ class View(_Usable):
     refresh: Duration | Mapping[str, Duration | TimeLike] | None = None
     """How often the query runs: `"1d"`, or `{"every": "1d", "since": "2026-01-01"}`. With `since`, an `until`
     ends the schedule. Also see `Store.refresh`."""
+    inputs: Sequence[str] = field(default_factory=list)
+    """Earlier versions of the views that `sql` reads, such as `["sales@v1"]`. By default, it reads the newest ones."""
     files: FileOptions | None = None
     """How its files are read."""
     rules: Sequence[Rule] = field(default_factory=list)
@@ -242,6 +244,7 @@ class View(_Usable):
             "name": self.name,
             "entity": _name(self.entity),
             "sql": self.sql,
+            "inputs": _texts(self.inputs),
             "refresh": _schedule(self.refresh),
             "event_time": None if self.sql and self.event_time == _EVENT_TIME else self.event_time or None,
             "created_time": self.created_time,

@@ -76,13 +76,6 @@ def _message(files: FileOptions | None) -> Any:
     return _wire.FileOptions(**stated) if stated else None
 
 
-def _of_message(message: Any) -> FileOptions:
-    stated: dict[str, Any] = {
-        field.name: list(value) if field.name in _FLAGS else value for field, value in message.ListFields()
-    }
-    return FileOptions(**stated)
-
-
 def _words(files: FileOptions | None) -> Iterator[str]:
     """The options on the command line."""
     for name, value in _stated(files).items():

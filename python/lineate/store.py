@@ -34,7 +34,7 @@ from . import (
 )
 from ._client import Client, warn
 from ._connection import DEFAULT_ADDRESS, Access, Retry
-from ._described import aggregates_of, view_of
+from ._described import view_of
 from ._edited import EditCheck, definitions_file
 from ._frames import advising
 from ._local import local_path
@@ -308,10 +308,7 @@ class Store:
     # `Any` stands for `Aggregates`, so that callers who know their views need no cast.
     def view(self, name: str) -> View | Any:
         """The definition of a view, such as `weather` or `weather@v1`: a `View`, or `Aggregates`."""
-        found = self._describe("view", name).view
-        if found.events:
-            return aggregates_of(found, self._describe("view", f"{found.project}/{found.events}").view)
-        return view_of(found)
+        return view_of(self._describe("view", name))
 
     def views(self) -> list[str]:
         """The names of all views, with their versions."""

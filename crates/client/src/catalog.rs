@@ -167,6 +167,15 @@ impl Client {
         self.describe_column(node, "").await
     }
 
+    /// Returns a definition file, in JSON, with all definitions of a project. If `project` is empty, it is that of this client, or else
+    /// the default one.
+    ///
+    /// # Errors
+    /// The project does not exist, or the server is unavailable.
+    pub async fn export_project(&self, project: &str) -> Result<String> {
+        Ok(self.describe(&format!("project:{}", self.listed(project))).await?.document)
+    }
+
     /// Describes a view, and what one of its keys or features depends on.
     ///
     /// # Errors

@@ -314,7 +314,7 @@ impl Client {
         if let Some(dataset) = node.strip_prefix("rows:") {
             return format!("rows:{}", self.node(dataset));
         }
-        if node.starts_with("project:") { node.to_owned() } else { self.node(node) }
+        self.node(node)
     }
 
     /// Records the caller's approval of a node. The note may be empty.

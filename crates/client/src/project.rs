@@ -25,10 +25,10 @@ impl Client {
         }
     }
 
-    /// A node as the server is to read it: `KIND:[project/]name`. Hashes and agents belong to no project.
+    /// A node as the server is to read it: `KIND:[project/]name`. Hashes, agents and projects belong to no project.
     pub(crate) fn node(&self, text: &str) -> String {
         match text.split_once(':') {
-            Some((kind, name)) if !["b3", "source", "agent"].contains(&kind) => {
+            Some((kind, name)) if !["b3", "source", "agent", "project"].contains(&kind) => {
                 format!("{kind}:{}", self.reference(name))
             }
             _ => text.to_owned(),
@@ -77,6 +77,7 @@ mod tests {
             ("model:q/m", "model:q/m"),
             ("source:b3:12", "source:b3:12"),
             ("b3:12", "b3:12"),
+            ("project:q", "project:q"),
             ("", ""),
         ] {
             assert_eq!((own.node(text), plain.node(text)), (expected.to_owned(), text.to_owned()));

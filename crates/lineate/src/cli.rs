@@ -76,7 +76,7 @@ pub(crate) struct Global {
     /// How long a request may take, such as 10s [env: LINEATE_TIMEOUT]
     #[arg(long, global = true, value_name = "DURATION")]
     pub(crate) timeout: Option<DurationUs>,
-    /// Output format: text or json; `trace --help` names more
+    /// Output format: text or json; `show` and `trace` have more
     #[arg(long, global = true, value_name = "FORMAT", default_value = "text", hide_default_value = true)]
     pub(crate) format: Format,
 }

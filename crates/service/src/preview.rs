@@ -159,7 +159,7 @@ async fn plan(app: &App, request: PreviewRequest) -> Result<PreviewPlan> {
     // Unlike `apply`, this must not raise the level of the store.
     let level = app.node().meta().read().level();
     let revising = Revising::at(level, false);
-    let has_queries = file.views.iter().any(|view| view.derived().is_some());
+    let has_queries = file.views.iter().any(|view| view.sql.is_some());
     let mut of_queries = BTreeMap::new();
     if has_queries {
         (file, of_queries) = plan_queries(app.node(), app.sql_engine().await?, file, revising).await?;

@@ -3,12 +3,12 @@
 use std::{fmt, str::FromStr};
 
 use minicbor::{Decode, Encode};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// From when a correction or deletion counts if it leaves its created time alone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(index_only)]
-#[serde(try_from = "String")]
+#[serde(try_from = "String", rename_all = "lowercase")]
 pub enum Past {
     /// It counts from when it is written, so earlier labels keep their values.
     #[n(0)]

@@ -17,7 +17,7 @@ pub(crate) async fn page(visit: Visit) -> Result<Reply> {
 fn feature(visit: &Visit) -> Result<Page> {
     let (app, name) = (&visit.app, visit.field("name"));
     let subject = Subject::named(app, visit.field("view"), "view")?;
-    let (view, definition) = (subject.view(app)?, catalog::view_named(app, &subject.reference())?);
+    let ((view, _), definition) = (subject.view(app)?, catalog::view_named(app, &subject.reference())?);
     let (position, feature) = definition.feature(name).ok_or_else(|| {
         let near = Name::nearest(name, view.features.iter().map(|feature| feature.name.as_str()));
         let hint = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();

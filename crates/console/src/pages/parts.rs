@@ -96,9 +96,11 @@ impl Subject {
         Ok(Versions { all: catalog::versions(app, kind, &self.project, &self.name)?, shown: self.version })
     }
 
-    pub(super) fn view(&self, app: &App) -> Result<View> {
-        match catalog::describe(app, &self.title)?.definition {
-            Some(Definition::View(view)) => Ok(view),
+    /// The view, and the definition file with its settings.
+    pub(super) fn view(&self, app: &App) -> Result<(View, String)> {
+        let described = catalog::describe(app, &self.title)?;
+        match described.definition {
+            Some(Definition::View(view)) => Ok((view, described.document)),
             _ => Err(Failure::invalid(format!("{} is no view", self.title))),
         }
     }

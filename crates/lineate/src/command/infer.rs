@@ -21,7 +21,10 @@ use super::{
 use crate::{
     error::Error,
     inputs::{Inputs, is_pattern},
-    output::{Output, Page, Report, failure, number, plain, progress},
+    output::{
+        Output, Page, Report, failure, number, plain, progress,
+        yaml::{quoted, scalar},
+    },
 };
 
 const EXAMPLES: &str = "\
@@ -245,8 +248,8 @@ impl Report for Definition {
         ));
         let words: Vec<String> = files.iter().map(String::as_str).map(shell_word).collect();
         page.line(&format!("#   lineate apply {view}.yaml && lineate ingest {view} {}", words.join(" ")));
-        page.line(&format!("project: {}", quoted_name(project.as_str())));
-        let entity = quoted_name(&self.entity());
+        page.line(&format!("project: {}", scalar(project.as_str())));
+        let entity = scalar(&self.entity());
         let has_keys = inferred.columns.iter().any(|column| matches!(column.role, Role::Key(_)));
         if has_keys {
             page.line("entities:");
@@ -260,17 +263,17 @@ impl Report for Definition {
             }
         }
         page.line("views:");
-        page.line(&format!("  - name: {}", quoted_name(view.as_str())));
+        page.line(&format!("  - name: {}", scalar(view.as_str())));
         if has_keys {
             page.line(&format!("    entity: {entity}"));
         }
         if let Some(column) = self.name_of(&Role::EventTime) {
-            let name = quoted_name(column.name.as_str());
+            let name = scalar(column.name.as_str());
             page.line(&format!("    event_time: {name}  # when it happened"));
         }
         match (self.name_of(&Role::CreatedTime), self.known_late()) {
             (Some(column), _) => {
-                let name = quoted_name(column.name.as_str());
+                let name = scalar(column.name.as_str());
                 page.line(&format!("    created_time: {name}  # when it was known"));
                 page.line("    past: keep  # a corrected row counts from when it is written, so earlier labels keep their values");
             }
@@ -302,7 +305,7 @@ impl Report for Definition {
         let sources = self.sources();
         if !sources.is_empty() {
             let sources =
-                sources.iter().map(|(name, source)| format!("{}: {}", quoted_name(name), quoted(source)));
+                sources.iter().map(|(name, source)| format!("{}: {}", scalar(name), quoted(source)));
             page.line(&format!(
                 "    from: {{{}}}  # names in the data",
                 sources.collect::<Vec<_>>().join(", ")
@@ -373,7 +376,7 @@ impl Report for Definition {
 fn identity_text(identity: &InferredIdentity) -> String {
     match identity {
         InferredIdentity::Features(names) => {
-            let quoted_names: Vec<String> = names.iter().map(|name| quoted_name(name.as_str())).collect();
+            let quoted_names: Vec<String> = names.iter().map(|name| scalar(name.as_str())).collect();
             format!("[{}]  # the rows are events; this tells apart those of one key and time", quoted_names.join(", "))
         }
         InferredIdentity::Row => {
@@ -391,7 +394,7 @@ fn key_line(column: &InferredColumn) -> Option<String> {
         1 => "  # 1 row has none, and cannot be loaded: remove or complete it".to_owned(),
         rows => format!("  # {rows} rows have none, and cannot be loaded: remove or complete them"),
     };
-    let name = quoted_name(column.name.as_str());
+    let name = scalar(column.name.as_str());
     Some(format!("- {{name: {name}, type: {}}}{gaps}", quoted_type(data_type)))
 }
 
@@ -415,7 +418,7 @@ fn feature_line(column: &InferredColumn, rows: u64) -> Option<String> {
                     plain(&quoted(found))
                 ),
             };
-            let name = quoted_name(column.name.as_str());
+            let name = scalar(column.name.as_str());
             (format!("- {{name: {name}, type: {}{source}}}", quoted_type(data_type)), comment)
         }
         Role::LeftOut(why) if column.source.is_empty() => {
@@ -436,33 +439,10 @@ fn span(duration: DurationUs) -> String {
     }
 }
 
-/// Names that some version of YAML reads as null, true or false.
-const WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
-
-/// A name, in quotes if YAML would read it as something else.
-fn quoted_name(name: &str) -> String {
-    if WORDS.contains(&name) { quoted(name) } else { name.to_owned() }
-}
-
 /// A type, in quotes if YAML would read it as something else.
 fn quoted_type(data_type: &DataType) -> String {
     let text = data_type.to_string();
     if text.contains([',', ':', '<']) { quoted(&text) } else { text }
-}
-
-/// Any text as a YAML string. What a terminal or YAML would not take as it is gets an escape of YAML.
-fn quoted(text: &str) -> String {
-    let escape = |character: char| {
-        let is_for_terminal = !character.is_whitespace() && plain(&character.to_string()).starts_with(r"\u");
-        let is_for_yaml =
-            matches!(character, '\u{85}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
-        match u32::from(character) {
-            _ if !is_for_terminal && !is_for_yaml => character.to_string(),
-            code @ ..=0xffff => format!("\\u{code:04x}"),
-            code => format!("\\U{code:08x}"),
-        }
-    };
-    Value::from(text).to_string().chars().map(escape).collect()
 }
 
 /// A path, in quotes if a shell would read it as something else.

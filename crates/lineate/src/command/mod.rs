@@ -225,8 +225,12 @@ pub(crate) fn run(cli: Cli) -> Result<Outcome, Error> {
 
 async fn dispatch(cli: Cli) -> Result<Outcome, Error> {
     let Cli { global, command } = cli;
-    let graph = matches!(command, Command::Trace(_));
-    let mut output = Output::standard(global.format, graph)?;
+    let with_own_formats = match command {
+        Command::Show(_) => Some("show"),
+        Command::Trace(_) => Some("trace"),
+        _ => None,
+    };
+    let mut output = Output::standard(global.format, with_own_formats)?;
     match command {
         // These run until they are interrupted, so they handle that themselves.
         Command::Tutorial(arguments) => tutorial::run(arguments, &mut output),

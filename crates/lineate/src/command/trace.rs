@@ -107,7 +107,8 @@ pub(crate) async fn run(
     let down = arguments.down || (is_origin && !arguments.up);
     let direction = if down { Direction::Down } else { Direction::Up };
     let drawing = match output.format() {
-        Format::Text | Format::Tree => Drawing::Tree,
+        // `Output` has refused YAML.
+        Format::Text | Format::Tree | Format::Yaml => Drawing::Tree,
         Format::Json => Drawing::Json,
         Format::Dot => Drawing::Dot,
         Format::ProvJson => Drawing::ProvJson,

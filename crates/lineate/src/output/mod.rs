@@ -14,6 +14,7 @@ pub(crate) mod progress;
 pub(crate) mod receiving;
 pub(crate) mod silence;
 pub(crate) mod table;
+pub(crate) mod yaml;
 
 use std::{
     fmt,
@@ -35,6 +36,8 @@ pub(crate) enum Format {
     Text,
     /// One JSON document; for rows, one object a line.
     Json,
+    /// `show` only: a definition file.
+    Yaml,
     /// `trace` only: the same as text.
     Tree,
     /// `trace` only: a graph for Graphviz.
@@ -93,15 +96,25 @@ pub(crate) struct Output {
 }
 
 impl Format {
-    const ALL: [(&'static str, Self); 7] = [
+    const ALL: [(&'static str, Self); 8] = [
         ("text", Self::Text),
         ("json", Self::Json),
+        ("yaml", Self::Yaml),
         ("tree", Self::Tree),
         ("dot", Self::Dot),
         ("prov-json", Self::ProvJson),
         ("openlineage", Self::OpenLineage),
         ("cyclonedx", Self::CycloneDx),
     ];
+
+    /// The command that has this format, if only one has it.
+    fn only_command(self) -> Option<&'static str> {
+        match self {
+            Self::Text | Self::Json => None,
+            Self::Yaml => Some("show"),
+            Self::Tree | Self::Dot | Self::ProvJson | Self::OpenLineage | Self::CycloneDx => Some("trace"),
+        }
+    }
 
     /// Its name on the command line.
     pub(crate) fn as_str(self) -> &'static str {
@@ -120,20 +133,22 @@ impl FromStr for Format {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Self::ALL.into_iter().find(|(name, _)| *name == text).map(|(_, format)| format).ok_or_else(|| {
-            "expected text or json, or for trace: tree, dot, prov-json, openlineage or cyclonedx".to_owned()
+            "expected text or json, for show also yaml, or for trace: tree, dot, prov-json, openlineage or cyclonedx".to_owned()
         })
     }
 }
 
 impl Output {
-    /// Standard output. The formats of `trace` are rejected unless `graph` is set.
+    /// Standard output. `command` is the name of the command, if that has formats of its own.
     ///
     /// # Errors
     /// The command does not support the format.
-    pub(crate) fn standard(format: Format, graph: bool) -> Result<Self, Error> {
-        if !graph && !matches!(format, Format::Text | Format::Json) {
+    pub(crate) fn standard(format: Format, command: Option<&str>) -> Result<Self, Error> {
+        if let Some(only) = format.only_command()
+            && command != Some(only)
+        {
             return Err(Error::Usage(format!(
-                "--format {format} only works with trace; this command supports text and json"
+                "--format {format} only works with {only}; choose text or json"
             )));
         }
         Ok(Self { format, stream: Box::new(io::stdout()) })

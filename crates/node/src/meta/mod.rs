@@ -14,14 +14,14 @@ pub(crate) use access::{
     change_share, govern, grant as grant_access, grant_role, revoke as revoke_access, revoke_role,
 };
 pub(crate) use clock::accept_clock;
-pub use definitions::annotations::Annotations;
-pub(crate) use definitions::annotations::annotations_of;
+pub(crate) use definitions::annotations::{annotations_of, readable_annotations_of};
 pub use definitions::unapplied::Unapplied;
 pub(crate) use definitions::{Applying, engine::Engine, set_default_project};
 pub(crate) use erasure::{
     ERASED_BEFORE, OtherBlobs, erasable, erase, erase_again, erase_from_blobs, forget_unnamed_texts,
 };
 pub use erasure::{Erased, ErasedText};
+pub use lineate_state::catalog::Annotations;
 pub use records::approvals::Approved;
 pub(crate) use records::approvals::approve;
 pub(crate) use records::models::{promote, register_model};

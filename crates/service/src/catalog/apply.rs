@@ -100,7 +100,7 @@ impl Prepared {
             true => app.node().definitions().revising(upgrade).await?,
             false => Revising::at(app.node().meta().read().level(), upgrade),
         };
-        let (definitions, query_warnings) = match read.views.iter().any(|view| view.derived().is_some()) {
+        let (definitions, query_warnings) = match read.views.iter().any(|view| view.sql.is_some()) {
             true => plan_queries(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
         };

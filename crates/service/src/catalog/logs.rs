@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use lineate_node::{
-    Annotations, Error as NodeError,
+    Error as NodeError,
     api::{Intent, PlanGuard},
 };
 use lineate_state::{
     Refusal,
     catalog::{
-        Catalog,
-        authored::{self, CreatedTime, Identity, NaiveTimes},
-        watches::{Acceptor, BROKEN_RULES, FROM_RULES, HELD, Watch},
+        Catalog, Export, authored,
+        watches::{BROKEN_RULES, HELD},
     },
 };
-use lineate_types::{DataType, DurationUs, ErrorKind, Name, NodeKind, ViewDefinition};
+use lineate_types::{ErrorKind, Name, ViewDefinition};
 
 use crate::{App, Error, Result, blocking};
 
@@ -93,92 +92,6 @@ fn held_definition(app: &App, catalog: &Catalog, log: &ViewDefinition) -> Result
     if !catalog.view_versions(project, &held).is_empty() || newest.feature(BROKEN_RULES).is_some() {
         return Err(cannot(&format!("there is a view `{held}` or a feature `{BROKEN_RULES}`")));
     }
-    let broken = Name::new(BROKEN_RULES).expect("invariant: lower-case letters and `_` are a name");
-    let broken =
-        authored::Feature { from: Some(FROM_RULES.to_owned()), ..feature(broken, &DataType::String) };
-    let features = newest.features.iter().map(|stored| feature(stored.name.clone(), &stored.data_type));
-    let of_log = as_authored(app, catalog, newest);
-    let view = authored::View {
-        name: held,
-        ttl: of_log.retention.clone(),
-        from: Default::default(),
-        features: features.chain([broken]).collect(),
-        description: Some(format!("The rows that rules keep out of {name}")),
-        tags: Default::default(),
-        identity: None,
-        files: None,
-        rules: Vec::new(),
-        fresh: None,
-        past: None,
-        unique_ids: None,
-        accept: Vec::new(),
-        source: None,
-        ..of_log
-    };
+    let view = Export { catalog, texts: app }.view(newest).of_held(held);
     Ok(authored::Definitions { views: vec![view], ..authored::Definitions::of_project(project.clone()) })
-}
-
-/// The definition that leaves a log as it is, with everything that its owner has added. Blocks.
-pub(crate) fn as_authored(app: &App, catalog: &Catalog, view: &ViewDefinition) -> authored::View {
-    let said = app.node().definitions().annotations(NodeKind::View, &view.project, &view.name);
-    let Annotations { owner, description, tags, columns } = said;
-    let mut from = view.sources.clone().unwrap_or_default();
-    let features = view.features.iter().map(|stored| authored::Feature {
-        from: from.remove(&stored.name),
-        description: columns.get(stored.name.as_str()).cloned(),
-        ..feature(stored.name.clone(), &stored.data_type)
-    });
-    let features = features.collect();
-    let created_time = view.created_time.as_ref().map(|column| match view.known_after() {
-        Some(known_after) => {
-            from.remove(column);
-            CreatedTime::After(view.event_time.clone(), known_after)
-        }
-        None => CreatedTime::Column(column.clone()),
-    });
-    let identity = view.identity.as_ref().map(|_| match view.id_features() {
-        Some(names) => Identity::Features(names.into_iter().cloned().collect()),
-        None => Identity::Row,
-    });
-    let watch = catalog.watch(&view.project, &format!("view:{}", view.name));
-    let (rules, fresh) = match watch.map(|defined| &defined.watch) {
-        Some(Watch::View(watch)) => (watch.rules.clone(), watch.fresh),
-        _ => (Vec::new(), None),
-    };
-    let text = |duration: Option<DurationUs>| duration.map(|duration| duration.to_string());
-    authored::View {
-        name: view.name.clone(),
-        entity: Some(view.entity.clone()),
-        event_time: view.event_time.clone(),
-        created_time,
-        ttl: text(view.ttl),
-        retention: text(view.retention),
-        naive_times: view.naive_times_are_utc.then_some(NaiveTimes::Utc),
-        from,
-        features,
-        owner,
-        description,
-        tags,
-        identity,
-        computation: None,
-        files: view.files.clone(),
-        rules,
-        fresh: text(fresh),
-        // A definition that omits these keeps them.
-        past: None,
-        unique_ids: None,
-        accept: catalog
-            .accepted_leaks(&view.project, Acceptor::View, &view.name)
-            .map(|(leak, _)| authored::Accept {
-                kind: leak.kind,
-                feature: leak.feature.clone(),
-                why: leak.why.clone(),
-            })
-            .collect(),
-        source: catalog.source(&view.project, &view.name).map(Into::into),
-    }
-}
-
-pub(crate) fn feature(name: Name, data_type: &DataType) -> authored::Feature {
-    authored::Feature { name, data_type: data_type.to_string(), was: None, from: None, description: None }
 }

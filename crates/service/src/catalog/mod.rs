@@ -2,6 +2,7 @@
 
 mod apply;
 mod events;
+mod export;
 mod first_project;
 pub(crate) mod governed;
 pub(crate) mod logs;
@@ -21,9 +22,8 @@ use lineate_proto::v1::{
     Annotations, CatalogListing, Column, DefaultProject, Definition, Entity, Service as ServiceMessage,
     SetDefaultProjectRequest, View, definition, service::Feature, view::ColumnSource,
 };
-use lineate_state::catalog::watches::Acceptor;
 use lineate_state::{
-    catalog::{Catalog as Definitions, Reviewer},
+    catalog::{Catalog as Definitions, Export, Reviewer},
     meta::column_links,
 };
 use lineate_types::{
@@ -69,13 +69,16 @@ pub fn list(app: &App, wanted: &str) -> Result<CatalogListing> {
     Ok(CatalogListing { definitions, default_project })
 }
 
-/// One definition.
+/// One definition, or the document with all definitions of a project.
 ///
 /// # Errors
 /// It does not exist, or the caller lacks the role in its project.
 pub fn describe(app: &App, node: &str) -> Result<Definition> {
     let describer = Describer::new(app);
     let (kind, name) = node.split_once(':').unwrap_or(("", node));
+    if kind == "project" {
+        return describer.export_project(name);
+    }
     let reference = parse::reference("definition", name)?;
     let project = describer.catalog.project(reference.project.as_ref())?;
     app.check_project(&project)?;
@@ -116,17 +119,43 @@ impl<'a> Describer<'a> {
     }
 
     fn one(&self, kind: &str, project: &Name, name: &VersionedName) -> Result<Definition> {
-        let definition = match kind {
-            "entity" => definition::Definition::Entity(entity(self.catalog.entity(project, &name.name)?)),
-            "view" => definition::Definition::View(self.view(self.catalog.view(project, name)?)),
-            "service" => definition::Definition::Service(self.service(self.catalog.service(project, name)?)?),
+        let exporter = self.exporter();
+        let (definition, file) = match kind {
+            "entity" => {
+                let found = self.catalog.entity(project, &name.name)?;
+                (definition::Definition::Entity(entity(found)), exporter.entity_file(found))
+            }
+            "view" => {
+                let found = self.catalog.view(project, name)?;
+                (definition::Definition::View(self.view(found)), exporter.view_file(found))
+            }
+            "service" => {
+                let found = self.catalog.service(project, name)?;
+                (definition::Definition::Service(self.service(found)?), exporter.service_file(found))
+            }
             _ => {
                 return Err(Error::Invalid(format!(
                     "`{kind}` is not a kind of definition; write entity:NAME, view:NAME or service:NAME"
                 )));
             }
         };
-        Ok(Definition { definition: Some(definition), column_trace: None })
+        Ok(Definition { definition: Some(definition), column_trace: None, document: export::document(&file) })
+    }
+
+    /// An empty name means the default project.
+    fn export_project(&self, name: &str) -> Result<Definition> {
+        let named = (!name.is_empty()).then(|| Name::new(name)).transpose();
+        let named = named.map_err(|cause| Error::Invalid(format!("project {cause}")))?;
+        let project = self.catalog.project(named.as_ref())?;
+        // The role comes first, because the error for an unknown project names those that exist.
+        self.app.check_project(&project)?;
+        self.catalog.check_project(&project)?;
+        let document = export::document(&self.exporter().project_file(&project));
+        Ok(Definition { definition: None, column_trace: None, document })
+    }
+
+    fn exporter(&self) -> Export<'_> {
+        Export { catalog: &self.catalog, texts: self.app }
     }
 
     /// The newest version of each definition in a project: entities, views, then services, sorted by name.
@@ -153,7 +182,6 @@ impl<'a> Describer<'a> {
         let record = self.app.node().meta().read().view_record(view.id);
         let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
         let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
-        let schedule = view.derived().and_then(|derived| derived.schedule);
         let refreshed_at =
             self.app.node().meta().read().refreshes(view.history).and_then(|done| done.times.last().copied());
         let (rules, fresh_us) = watches::of_view(&self.catalog, view);
@@ -163,9 +191,6 @@ impl<'a> Describer<'a> {
             revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_view(view),
             rules,
             fresh_us,
-            past: view.created_time.as_ref().and(self.catalog.past_of(view)).map(|past| past.to_string()),
-            unique_ids: self.catalog.has_unique_ids(view),
-            accept: watches::accepted(&self.catalog, &view.project, Acceptor::View, &view.name),
             source: self.catalog.source(&view.project, &view.name).map(sources::message),
             project: view.project.to_string(),
             name: view.name.to_string(),
@@ -195,15 +220,11 @@ impl<'a> Describer<'a> {
                 .flatten()
                 .map(|(column, source)| (column.to_string(), source.clone()))
                 .collect(),
-            retention_us: view.retention.map(|retention| retention.0),
             removed_before_us: removed.map(|removal| removal.before.0),
             identity: events::identity(view),
             events: events.map(ToString::to_string).unwrap_or_default(),
             aggregates: events::aggregates(view),
             sql: view.derived().map(|derived| derived.sql.clone()),
-            refresh_every_us: schedule.map(|schedule| schedule.every.0),
-            refresh_until_us: schedule.and_then(|schedule| schedule.until).map(|until| until.0),
-            refresh_since_us: schedule.and_then(|schedule| schedule.since).map(|since| since.0),
             refreshed_at_us: refreshed_at.map(|at| at.0),
             refresh_error: self.app.refreshes().problem(self.app.node(), view),
             column_sources: self.column_sources(view),
@@ -268,7 +289,6 @@ impl<'a> Describer<'a> {
             features,
             hidden,
             keys,
-            accept: watches::accepted(&self.catalog, &service.project, Acceptor::Service, &service.name),
             annotations: Some(self.annotations(NodeKind::Service, &service.project, &service.name)),
             record: self.service_record(service)?,
             retired: self.catalog.is_retired(service),

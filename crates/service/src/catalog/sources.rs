@@ -80,7 +80,6 @@ pub(super) fn message(source: &Source) -> view::Source {
         since_us: source.since.map(|since| since.0),
         every_us: every.map(|_| source.every.0),
         settle_us,
-        origin: source.to_string(),
         changes: source.changes.map(|changes| changes.as_str().to_owned()),
         compare_us: source.compare.map(|period| period.0),
         where_json: source.filter.as_deref().map(conditions_json),

@@ -161,7 +161,7 @@ mod tests {
         let start = "project: p\nviews:\n- name: v\n  entity: e\n  event_time: t\n  features:\n  - {name: x, type: &kind bool}\n";
         for (kind, count) in [("*kind", 200), ("bool", 60_000)] {
             let all = read(&[file("a.yaml", &format!("{start}{}", features(kind, count)))]).expect("valid");
-            assert_eq!(all.views.first().map(|view| view.features.len()), Some(count + 1));
+            assert_eq!(all.views.first().map(|view| view.features().len()), Some(count + 1));
         }
     }
 

@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use lineate_node::{Error as NodeError, LogLayout};
-use lineate_state::catalog::{Catalog, authored};
+use lineate_state::catalog::{Catalog, Export, authored};
 use lineate_types::{DataType, DurationUs, ErrorKind, Name, ViewDefinition};
 
 use crate::{
     App, Error, Result, blocking,
     catalog::{
         governed,
-        logs::{self, ATTEMPTS, as_authored, feature},
+        logs::{self, ATTEMPTS},
     },
 };
 
@@ -89,7 +89,7 @@ impl Log {
             allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))?;
         }
         let (entities, mut view) = match present {
-            Some(present) => (Vec::new(), as_authored(app, catalog, present)),
+            Some(present) => (Vec::new(), Export { catalog, texts: app }.view(present)),
             None => {
                 let (name, data_type) = (fixed(LogLayout::KEY), DataType::String.to_string());
                 let keys = vec![authored::TypedName { name, data_type, description: None }];
@@ -99,7 +99,7 @@ impl Log {
         };
         for (name, data_type) in &layout.added {
             let name = Name::new(name.as_str()).map_err(|cause| Error::Invalid(cause.to_string()))?;
-            view.features.push(feature(name, data_type));
+            view.features.get_or_insert_default().push(authored::Feature::new(name, &data_type.to_string()));
         }
         if let Some(retention) = self.retention {
             // Only rows that are no answer any more can be removed.
@@ -119,27 +119,10 @@ impl Log {
 /// A log without features.
 fn empty(name: Name) -> authored::View {
     authored::View {
-        name,
         entity: Some(fixed(ENTITY)),
-        event_time: fixed(LogLayout::TIME),
-        created_time: None,
-        ttl: None,
-        retention: None,
-        naive_times: None,
-        from: Default::default(),
-        features: Vec::new(),
-        owner: None,
-        description: None,
-        tags: Default::default(),
-        identity: None,
-        computation: None,
-        files: None,
-        rules: Vec::new(),
-        fresh: None,
-        past: None,
-        unique_ids: None,
-        accept: Vec::new(),
-        source: None,
+        event_time: Some(fixed(LogLayout::TIME)),
+        features: Some(Vec::new()),
+        ..authored::View::named(name)
     }
 }
 

@@ -6,7 +6,7 @@ use std::{fmt, str::FromStr};
 
 use lineate_types::{Hash, Name};
 use minicbor::{Decode, Encode};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{Catalog, watches::Watch};
 
@@ -42,9 +42,9 @@ pub enum Acceptor {
 }
 
 /// A rule that finds leaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[cbor(index_only)]
-#[serde(try_from = "String")]
+#[serde(try_from = "String", rename_all = "snake_case")]
 pub enum LeakKind {
     /// A time in a row is after the label, and records the past.
     #[n(0)]

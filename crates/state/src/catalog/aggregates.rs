@@ -12,7 +12,7 @@ use super::{
 use crate::Error;
 
 /// The value of `count` that counts all events.
-const ALL_EVENTS: &str = "*";
+pub(super) const ALL_EVENTS: &str = "*";
 /// The window without a start.
 const LIFETIME: &str = "all";
 
@@ -470,14 +470,11 @@ fn bucket_value(
     Ok(BucketValue { column: column.clone(), value })
 }
 
-/// `paid_web_1d`. A value keeps its letters and digits, and a minus sign becomes `minus`.
+/// `paid_web_1d`. The export of an aggregate takes this name apart again.
 fn feature_name(aggregate: &Name, bucket: &[BucketValue], window: &str) -> Result<Name, String> {
     let mut name = aggregate.as_str().trim_end_matches('_').to_owned();
     for BucketValue { value, .. } in bucket {
-        let lowered = value.to_ascii_lowercase();
-        let sign = value.parse::<i64>().is_ok_and(i64::is_negative).then_some("minus");
-        let words = lowered.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let words: Vec<&str> = sign.into_iter().chain(words).collect();
+        let words = words_in_name(value);
         if words.is_empty() {
             return Err(format!(
                 "for_each: {value:?} has no letters a to z or digits for a name; use `where` for this value"
@@ -487,6 +484,13 @@ fn feature_name(aggregate: &Name, bucket: &[BucketValue], window: &str) -> Resul
     }
     Name::new(format!("{name}_{}", window.to_ascii_lowercase()))
         .map_err(|cause| format!("the feature {cause}"))
+}
+
+/// The words for a value of `for_each` in the name of a feature. It keeps its letters and digits, and a minus sign becomes `minus`.
+pub(super) fn words_in_name(value: &str) -> Vec<String> {
+    let sign = value.parse::<i64>().is_ok_and(i64::is_negative).then_some("minus");
+    let words = value.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    sign.into_iter().chain(words).map(str::to_ascii_lowercase).collect()
 }
 
 /// The keys, times and features of a view.

@@ -56,7 +56,7 @@ pub(super) fn keep_columns(
         .cloned()
         .collect();
     let wanted = first_columns(authored, view);
-    for ((feature, authored), wanted) in view.features.iter_mut().zip(&authored.features).zip(&wanted) {
+    for ((feature, authored), wanted) in view.features.iter_mut().zip(authored.features()).zip(&wanted) {
         let known = base.feature(feature.name.as_str()).filter(|_| !takeovers.contains(&feature.name));
         let renamed = || base.feature(authored.was.as_ref()?.as_str());
         feature.column = match known.or_else(renamed) {
@@ -78,12 +78,15 @@ pub(super) fn keep_columns(
 /// The stored column that each feature gets if it is new, and the column is free. That is its name. But if the file uses an old name again,
 /// the columns are as after the rename, so that later files mean the same as in a store that has made it.
 pub(super) fn first_columns(authored: &authored::View, view: &ViewDefinition) -> Vec<Name> {
-    let names = authored.features.iter().map(|feature| &feature.name);
+    let names = authored.features().iter().map(|feature| &feature.name);
     let mut taken: BTreeSet<Name> = names.chain(fixed_columns(view)).cloned().collect();
-    let new_names: BTreeMap<&Name, &Name> =
-        authored.features.iter().filter_map(|feature| Some((feature.was.as_ref()?, &feature.name))).collect();
-    let mut columns = Vec::with_capacity(authored.features.len());
-    for feature in &authored.features {
+    let new_names: BTreeMap<&Name, &Name> = authored
+        .features()
+        .iter()
+        .filter_map(|feature| Some((feature.was.as_ref()?, &feature.name)))
+        .collect();
+    let mut columns = Vec::with_capacity(authored.features().len());
+    for feature in authored.features() {
         let is_used_again = |was: &Name| {
             view.feature(was.as_str()).is_some() && new_names.get(was).copied() == Some(&feature.name)
         };
@@ -228,7 +231,7 @@ pub(super) fn late_rename<'a>(
     authored: &'a authored::View,
 ) -> Option<LateRename<'a>> {
     let mut renamed =
-        authored.features.iter().filter_map(|feature| Some((&feature.name, feature.was.as_ref()?)));
+        authored.features().iter().filter_map(|feature| Some((&feature.name, feature.was.as_ref()?)));
     renamed.find_map(|(name, was)| {
         if present.feature(was.as_str()).is_some() {
             return None;
@@ -280,7 +283,7 @@ impl<'a> OtherViews<'a> {
         let new =
             file.views.iter().filter(|view| catalog.view_versions(&file.project, &view.name).is_empty());
         let wanted: BTreeSet<&Name> =
-            new.flat_map(|view| &view.features).map(|feature| &feature.name).collect();
+            new.flat_map(authored::View::features).map(|feature| &feature.name).collect();
         let others =
             catalog.views().filter(|view| view.project == file.project && !in_file.contains(&view.name));
         let mut entities = BTreeMap::<_, OfEntity<'a>>::new();

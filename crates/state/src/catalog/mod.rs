@@ -7,6 +7,7 @@ pub mod authored;
 mod column_descriptions;
 mod copies;
 mod derived;
+mod export;
 mod history;
 mod index;
 mod lost_digits;
@@ -35,6 +36,7 @@ use lineate_types::{
 use crate::Error;
 pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
+pub use export::{Annotations, Export, RecordedTexts};
 pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
 pub use lost_digits::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};

@@ -32,12 +32,12 @@ impl<'a> Takeovers<'a> {
         authored: &'a authored::View,
     ) -> Result<Self, Error> {
         let versions = catalog.view_versions(&present.project, &present.name);
-        let in_file: BTreeSet<&Name> = authored.features.iter().map(|feature| &feature.name).collect();
+        let in_file: BTreeSet<&Name> = authored.features().iter().map(|feature| &feature.name).collect();
         let (swaps, mut takeovers) = (Swaps::of(authored), Self::default());
 
         // Find the renames that have not been made yet.
         let mut open = Vec::new();
-        for feature in &authored.features {
+        for feature in authored.features() {
             let name = &feature.name;
             let Some(was) = feature.was.as_ref().filter(|was| *was != name) else { continue };
             let (Some(column), Some(_)) = (column_of(present, name), column_of(present, was)) else {
@@ -74,7 +74,7 @@ struct Swaps<'a>(BTreeMap<&'a Name, &'a Name>);
 impl<'a> Swaps<'a> {
     fn of(authored: &'a authored::View) -> Self {
         let renames =
-            authored.features.iter().filter_map(|feature| Some((&feature.name, feature.was.as_ref()?)));
+            authored.features().iter().filter_map(|feature| Some((&feature.name, feature.was.as_ref()?)));
         let mut unvisited: BTreeMap<&Name, &Name> = renames.collect();
         let mut swaps = BTreeMap::new();
         while let Some(first) = unvisited.pop_first() {

@@ -83,7 +83,7 @@ pub struct Source {
 }
 
 /// How a source follows updates and deletions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
@@ -156,7 +156,7 @@ pub enum Origin {
 }
 
 /// How the messages of a topic are encoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
@@ -171,7 +171,7 @@ pub enum MessageFormat {
 }
 
 /// When a row without a created time became known: at its commit, or at the time that the source has for it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]

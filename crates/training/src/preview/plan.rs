@@ -125,8 +125,7 @@ fn only_service(file: &mut authored::Definitions) -> Result<Name> {
     if let Some(only) = file.services.first() {
         return Ok(only.name.clone());
     }
-    let is_aggregated =
-        |view: &authored::View| matches!(view.computation, Some(authored::Computation::Aggregates(_)));
+    let is_aggregated = |view: &authored::View| matches!(view.kind(), authored::ViewKind::Aggregates { .. });
     let has_aggregates = file.views.iter().any(is_aggregated);
     let views = file.views.iter().filter(|view| is_aggregated(view) || !has_aggregates);
     let features: Vec<authored::Selection> = views.map(all_features).collect();

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, Serializer};
 
 /// A metric that the server computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,6 +189,12 @@ impl fmt::Display for Expectation {
             (Some(current), number) if number < 0.0 => write!(f, "current.{current} - {}", -number),
             (Some(current), number) => write!(f, "current.{current} + {number}"),
         }
+    }
+}
+
+impl Serialize for Expectation {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

@@ -1,12 +1,12 @@
 //! A rule for the new rows of a view.
 
 use minicbor::{Decode, Encode};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::Name;
 
 /// A condition that each new row must meet.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     /// The name.
@@ -22,8 +22,8 @@ pub struct Rule {
 }
 
 /// What happens to a row that breaks a rule.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode, Serialize, Deserialize)]
+#[serde(try_from = "String", rename_all = "lowercase")]
 #[cbor(index_only)]
 pub enum Action {
     /// It is written, with a notice.

@@ -7,6 +7,7 @@ mod quality;
 mod record;
 mod rules;
 pub(super) mod service;
+mod settings;
 mod view;
 
 use lineate_ledger::record::Kind;

@@ -7,10 +7,13 @@ use futures::TryStreamExt;
 use lineate_node::history_schema;
 use lineate_proto::{
     status,
-    v1::{CheckResult, View, view::Rule},
+    v1::{CheckResult, View},
 };
 use lineate_service::{App, catalog, views::rows};
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use lineate_types::{
+    TimestampUs, ViewDefinition,
+    watch::{Action, Rule},
+};
 
 use crate::{
     failure::{Failure, Result},
@@ -77,9 +80,8 @@ impl Watched {
     }
 
     /// None if nothing says how fresh it must be.
-    pub(super) fn freshness(&self, view: &View, now: TimestampUs) -> Option<Section> {
-        let facts =
-            Facts::default().add("Needs a row in", format!("the last {}", DurationUs(view.fresh_us?)));
+    pub(super) fn freshness(&self, fresh: Option<&str>, now: TimestampUs) -> Option<Section> {
+        let facts = Facts::default().add("Needs a row in", format!("the last {}", fresh?));
         let Some(result) = &self.freshness else { return Some(Section::new("Freshness", facts)) };
         let facts = facts
             .add("Result", results::badge(results::state(result)).remark_below(results::detail(result)))
@@ -89,19 +91,18 @@ impl Watched {
     }
 
     /// None if it has no rules.
-    pub(super) fn rules(view: &View) -> Option<Section> {
+    pub(super) fn rules(rules: &[Rule]) -> Option<Section> {
         let row = |rule: &Rule| {
-            let effect = match rule.otherwise.as_str() {
-                "reject" => "its load or batch is refused",
-                "hold" => "it is kept apart until it is released",
-                _ => "it is written, with a notice",
+            let effect = match rule.otherwise {
+                Action::Reject => "its load or batch is refused",
+                Action::Hold => "it is kept apart until it is released",
+                Action::Warn => "it is written, with a notice",
             };
             let otherwise = Cell::from(rule.otherwise.as_str()).below(effect);
             vec![rule.name.as_str().into(), Cell::value(&rule.check.as_str().into()), otherwise]
         };
-        let table = Table::new(&["Name", "A new row must meet", "Else"]).rows(view.rules.iter().map(row));
-        (!view.rules.is_empty())
-            .then(|| Section::new("Rules", table).beside(Cell::number(view.rules.len() as u64)))
+        let table = Table::new(&["Name", "A new row must meet", "Else"]).rows(rules.iter().map(row));
+        (!rules.is_empty()).then(|| Section::new("Rules", table).beside(Cell::number(rules.len() as u64)))
     }
 
     /// None if it never had a rule that holds rows.

@@ -5,12 +5,13 @@ use lineate_service::{
     App, catalog, predictions, users,
     views::activity::{self, Load},
 };
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use lineate_types::{TimestampUs, ViewDefinition};
 
 use super::{
     detail::{Detail, may_write},
     rules::Watched,
     service::prediction_form,
+    settings::Settings,
 };
 use crate::{
     failure::{Result, blocking},
@@ -38,7 +39,8 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
     };
     blocking(move || {
         let (app, now) = (&visit.app, visit.app.now());
-        let (view, versions) = (subject.view(app)?, subject.versions(app)?);
+        let ((view, document), versions) = (subject.view(app)?, subject.versions(app)?);
+        let settings = Settings::parse(&document)?;
         let (extent, users) =
             (activity::extent(app, &definition)?, users::with_doubts(app, &definition, None)?);
         let annotations = view.annotations.clone().unwrap_or_default();
@@ -81,7 +83,7 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .figure("Live models", Cell::number(live))
             .wide(sample(app, &subject, &view))
             .main(features(&subject, &view))
-            .main(Watched::rules(&view))
+            .main(Watched::rules(&settings.rules))
             .main(watched.held(app, &view))
             .main(view.sql.as_ref().map(|sql| Section::new("Query", Block::code("SQL", sql))))
             .main(
@@ -91,8 +93,8 @@ pub(super) async fn page(visit: Visit, subject: Subject, detail: Detail) -> Resu
             .main(loads(&visit, &subject, &definition)?)
             .side(explanation.map(|form| Section::new("Explain a row", form)))
             .side(source.details(app))
-            .side(watched.freshness(&view, now))
-            .side(Section::new("Definition", facts(&subject, &view, &definition)))
+            .side(watched.freshness(settings.fresh.as_deref(), now))
+            .side(Section::new("Definition", facts(&subject, &view, &settings, &definition)))
             .side(versions.section())
             .side(detail.approvals(may_write(app, &subject.node)))
             .elsewhere(Section::commands(
@@ -177,14 +179,13 @@ fn features(subject: &Subject, view: &View) -> Section {
         .beside(Cell::number(view.features.len() as u64))
 }
 
-fn facts(subject: &Subject, view: &View, definition: &ViewDefinition) -> Facts {
+fn facts(subject: &Subject, view: &View, settings: &Settings, definition: &ViewDefinition) -> Facts {
     let event_time = match definition.is_timeless() {
         true => Cell::from("none")
             .below("A first load counts for all labels, and later rows from when they are written."),
         false => Cell::code(&view.event_time),
     };
     let keys = view.keys.iter().map(|key| Cell::code(&key.name).and(Cell::quiet(&key.r#type)));
-    let duration = |micros: Option<i64>| micros.map(|micros| Cell::from(DurationUs(micros).to_string()));
     let time = |micros: Option<i64>| micros.map(|micros| Cell::time(TimestampUs(micros)));
     let identity = view.identity.as_ref().map(|identity| match identity.is_row {
         true => Cell::from("each row"),
@@ -201,13 +202,11 @@ fn facts(subject: &Subject, view: &View, definition: &ViewDefinition) -> Facts {
         .add("Keys", Cell::joined(keys, ", ").or("none"))
         .add("Events from", events)
         .add("Event time", event_time)
-        .add("Known at", view.created_time.as_deref().map(Cell::code))
-        .add("Past", view.past.as_deref().map(Cell::code))
+        .add("Known at", settings.created_time.as_deref().map(Cell::code))
         .add("An event is", identity)
-        .add("An id occurs", view.unique_ids.then(|| Cell::from("once for each key")))
-        .add("Rows are kept", Cell::from(duration(view.retention_us)).or("for ever"))
+        .add("Rows are kept", settings.retention.as_deref().unwrap_or("for ever"))
+        .add_all(settings.listed())
         .add("Removed before", time(view.removed_before_us))
-        .add("Refreshed every", duration(view.refresh_every_us))
         .add("Refreshed for", time(view.refreshed_at_us))
         .add("Defined", Cell::time(subject.node.commit_time))
         .add("Record", Cell::hash(&view.record))

@@ -6,23 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use lineate_ledger::{Commitment, record::Assertion};
 use lineate_replica::Replica;
 use lineate_state::{
-    catalog::{COLUMN_DESCRIPTIONS, Change, ChangeKind, Note, described_columns},
+    catalog::{Annotations, COLUMN_DESCRIPTIONS, Change, ChangeKind, Note, described_columns},
     command::AssertionDraft,
 };
 use lineate_types::{Hash, Name, NodeKind};
-
-/// The annotations of a view or service.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Annotations {
-    /// Who is responsible for it.
-    pub owner: Option<String>,
-    /// What it is.
-    pub description: Option<String>,
-    /// Tags, by key.
-    pub tags: BTreeMap<String, String>,
-    /// Descriptions of features and of columns of requests, by name.
-    pub columns: BTreeMap<String, String>,
-}
 
 /// An assertion that was neither replaced nor withdrawn.
 struct CurrentAssertion {
@@ -48,9 +35,26 @@ const PREDICATES: [&str; 4] = ["owner", "description", "tag", COLUMN_DESCRIPTION
 
 /// The current annotations of a view or service. Erased and damaged texts are marked as such.
 pub(crate) fn annotations_of(replica: &Replica, kind: NodeKind, project: &Name, name: &Name) -> Annotations {
+    with_texts(current_assertions(replica, kind, project, name), |value| Some(replica.shown_text(value)))
+}
+
+/// The current annotations of a view or service that a file can state. Erased and damaged texts are left out.
+pub(crate) fn readable_annotations_of(
+    replica: &Replica,
+    kind: NodeKind,
+    project: &Name,
+    name: &Name,
+) -> Annotations {
+    with_texts(current_assertions(replica, kind, project, name), |value| replica.text(value))
+}
+
+fn with_texts(
+    assertions: Vec<CurrentAssertion>,
+    text_of: impl Fn(Commitment) -> Option<String>,
+) -> Annotations {
     let mut said = Annotations::default();
-    for CurrentAssertion { predicate, value, .. } in current_assertions(replica, kind, project, name) {
-        let text = replica.shown_text(value);
+    for CurrentAssertion { predicate, value, .. } in assertions {
+        let Some(text) = text_of(value) else { continue };
         match predicate.as_str() {
             "owner" => said.owner = Some(text),
             "description" => said.description = Some(text),
@@ -91,7 +95,7 @@ fn updates_of(
     name: &Name,
     mut said: BTreeMap<Subject, &str>,
 ) -> Vec<AnnotationUpdate> {
-    let mut updates = Vec::new();
+    let (mut updates, mut has_news) = (Vec::new(), false);
     for CurrentAssertion { record, predicate, value } in current_assertions(replica, kind, project, name) {
         // A text that cannot be read any more is written again or withdrawn.
         let known = replica.text(value);
@@ -101,9 +105,14 @@ fn updates_of(
             Some(text) => Some(text.to_owned()),
             None => None,
         };
+        has_news |= known.is_some() || text.is_some();
         let line = describe(predicate.as_str(), Some(&replica.shown_text(value)), text.as_deref());
         let (name, predicate) = (name.clone(), predicate.to_string());
         updates.push(AnnotationUpdate { kind, name, predicate, text, replaces: Some(record), line });
+    }
+    // No export can have a text that cannot be read, so its absence alone is no change.
+    if !has_news && said.is_empty() {
+        return Vec::new();
     }
     for ((predicate, _), text) in said {
         let line = describe(&predicate, None, Some(text));

@@ -136,7 +136,7 @@ impl Applying {
     /// Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
     async fn plan(&self) -> Result<Planned> {
         for view in &self.file.views {
-            let checked = view.files.iter().try_for_each(lineate_intake::check_file_options);
+            let checked = view.file_options()?.iter().try_for_each(lineate_intake::check_file_options);
             checked.map_err(|cause| Error::Invalid(format!("view `{}`: files: {cause}", view.name)))?;
         }
         let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());

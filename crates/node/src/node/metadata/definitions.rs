@@ -187,6 +187,11 @@ impl DefinitionsHandle<'_> {
         meta::annotations_of(&self.node.inner.replica, kind, project, name)
     }
 
+    /// Like [`Self::annotations`], without the texts that were erased or are damaged.
+    pub fn readable_annotations(self, kind: NodeKind, project: &Name, name: &Name) -> Annotations {
+        meta::readable_annotations_of(&self.node.inner.replica, kind, project, name)
+    }
+
     /// The version of the current catalog. Takes no lock. It includes all definitions up to an earlier
     /// [`LookupsHandle::lookup_time`](crate::LookupsHandle::lookup_time).
     #[inline]

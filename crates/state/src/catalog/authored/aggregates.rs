@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use lineate_types::Name;
 use serde::{
-    Deserialize, Deserializer,
+    Deserialize, Deserializer, Serialize, Serializer,
     de::{SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
@@ -17,17 +17,8 @@ pub enum Identity {
     Row,
 }
 
-/// The aggregates of a view.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Aggregates {
-    /// The view with the events. `@vN` selects a version other than the newest.
-    pub events: String,
-    /// The aggregates, in order.
-    pub aggregates: Vec<Aggregate>,
-}
-
 /// A function of events over some windows. Exactly one function must be given, with a column or an expression in SQL.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Aggregate {
@@ -35,64 +26,83 @@ pub struct Aggregate {
     #[cfg_attr(test, schemars(with = "super::schema::Name"))]
     pub name: Name,
     /// The number of values. `"*"` counts events, whatever values they have.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<String>,
     /// The exact sum.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sum: Option<String>,
     /// The mean.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub avg: Option<String>,
     /// The least value.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<String>,
     /// The greatest value.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
     /// The population variance.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub variance: Option<String>,
     /// The exact number of distinct values.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub distinct: Option<String>,
     /// The percentile that `at` names.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub percentile: Option<String>,
     /// A list of the latest `k` values.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_k: Option<String>,
     /// A list of the `k` most frequent values.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub top_k: Option<String>,
     /// The most frequent value.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub mode: Option<String>,
     /// A map from the `k` most frequent values to their counts.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub histogram: Option<String>,
     /// For `count`, `sum`, `avg`, `min` and `max`: a column or an expression that groups the events. The result is a map with an entry
     /// for each of its values.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// For `percentile`: a number from 0 to 1, such as `0.95`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Fraction>,
     /// For `last_k`, `top_k` and `histogram`: how many values, up to 256.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub k: Option<u32>,
     /// For `last_k`: whether only the latest event of each value counts.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unique: bool,
     /// For `last_k`: `keep` gives an event without a value a null in the list, so that lists with the same window and filter are aligned.
     /// The default is `skip`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub nulls: Option<String>,
     /// For `sum` and `count`: the age at which an event counts half, such as `14d`. A window has at most 256 half-lives.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub half_life: Option<String>,
     /// The aggregation windows, such as `[1h, 30d]`. The window `all` has no start.
-    #[serde(default, deserialize_with = "durations")]
+    #[serde(default, deserialize_with = "durations", skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Durations"))]
     pub over: Vec<String>,
     /// How long before the time of a label or lookup the windows end, such as `[0d, 7d]`. Each offset gets features of its own:
     /// `spent_7d` and `spent_7d_before_7d`.
-    #[serde(default, deserialize_with = "durations")]
+    #[serde(default, deserialize_with = "durations", skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, schemars(with = "Durations"))]
     pub offset: Vec<String>,
     /// Makes windows of whole hours, days or weeks, such as `1d` for daily totals. Days are those of the events' `time_zone`, and weeks
     /// begin on Monday. Each window must be a multiple of it. Without it, the windows slide.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
     /// A condition in SQL that events must meet.
-    #[serde(rename = "where")]
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     pub filter: Option<String>,
     /// Values of a column that get features of their own, such as `{channel: [web, shop]}`.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, schemars(with = "BTreeMap<String, Vec<BucketValue>>"))]
     pub for_each: BTreeMap<Name, Vec<BucketValue>>,
     /// A description for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
 }
 
@@ -102,7 +112,7 @@ pub struct Aggregate {
 pub struct Fraction(pub u32);
 
 /// A value in `for_each`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "a value in `for_each` must be a text, an integer, `true` or `false`")]
 #[allow(missing_docs)]
 pub enum BucketValue {
@@ -121,6 +131,21 @@ impl TryFrom<f64> for Fraction {
             false => Err(format!(
                 "`at` is {number}, but must be from 0 to 1, with at most six decimals; the 95th percentile is `at: 0.95`"
             )),
+        }
+    }
+}
+
+impl Serialize for Fraction {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_f64(f64::from(self.0) / 1e6)
+    }
+}
+
+impl Serialize for Identity {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Features(names) => names.serialize(serializer),
+            Self::Row => serializer.serialize_str("row"),
         }
     }
 }

@@ -1,31 +1,22 @@
-//! The query and the schedule of a derived view in a file.
+//! The schedule of a derived view in a file, and the plan of its query.
 
 use std::collections::BTreeSet;
 
 use lineate_types::{DataType, ViewDefinition};
-use serde::Deserialize;
-
-/// A view whose rows are the result of a query.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Derived {
-    /// The query.
-    pub sql: String,
-    /// When the leader runs it.
-    pub refresh: Option<Refresh>,
-    /// What a query engine says about it. [`Catalog::plan_queries`](crate::catalog::Catalog::plan_queries) sets it.
-    pub plan: Option<QueryPlan>,
-}
+use serde::{Deserialize, Serialize};
 
 /// The schedule of a derived view.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Refresh {
     /// The length of a period, such as `1d`.
     pub every: String,
     /// The start of the first period: a date, or a time with its zone. Default: the present period.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
     /// No period begins after this date or time. It needs `since`. Default: the schedule has no end.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
 

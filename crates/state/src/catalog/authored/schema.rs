@@ -7,8 +7,8 @@ use std::{borrow::Cow, path::Path};
 use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 
 use super::{
-    BucketValue, CreatedTime, Definitions, Fraction, Identity, Limit, NaiveTimes, Selection, SelectionMap,
-    View, ViewFields,
+    BucketValue, CreatedTime, Definitions, Fraction, Identity, Limit, NaiveTimes, Selection,
+    selection::SelectionMap,
 };
 
 /// Stands for [`lineate_types::Name`].
@@ -56,7 +56,6 @@ macro_rules! written_as {
 }
 
 written_as!(Name, |_| json_schema!({"type": "string", "pattern": "^[a-z](_?[a-z0-9])*_?$", "maxLength": 63}));
-written_as!(View, SchemaGenerator::subschema_for::<ViewFields>);
 written_as!(CreatedTime, String::json_schema);
 written_as!(
     NaiveTimes,
@@ -95,6 +94,7 @@ fn the_schema_of_a_rule_has_the_fields_that_its_parser_takes() {
     let schema = schemars::schema_for!(Rule);
     let fields = schema.as_value()["properties"].as_object().expect("a map").keys();
     let fields: Vec<_> = fields.map(|field| format!("`{field}`")).collect();
-    let error = serde_json::from_str::<super::Rule>(r#"{"unknown": 1}"#).expect_err("no such field");
+    let error = serde_json::from_str::<crate::catalog::watches::Rule>(r#"{"unknown": 1}"#)
+        .expect_err("no such field");
     assert!(error.to_string().contains(&format!("expected one of {} at", fields.join(", "))), "{error}");
 }

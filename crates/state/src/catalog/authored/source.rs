@@ -1,9 +1,7 @@
 //! The source of a view in a file, and the view for its rejected messages.
 
-use std::collections::BTreeMap;
-
 use lineate_types::{DurationUs, Name, TimestampUs};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     Entity, Feature, Limit, TypedName, View,
@@ -21,7 +19,7 @@ const MINUTE: DurationUs = DurationUs(60 * SECOND.0);
 const NAME_BYTES: usize = 1_024;
 
 /// Where a server reads the rows of a view. It names one of `files`, `topic`, `table` and `delta`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Source {
@@ -29,38 +27,52 @@ pub struct Source {
     #[cfg_attr(test, schemars(with = "super::schema::Name"))]
     pub connection: Name,
     /// A pattern below the URL of the connection, such as `sales/**/*.csv`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub files: Option<String>,
     /// A topic of Kafka.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
     /// How the messages of the topic are encoded. Default: `json`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub format: Option<MessageFormat>,
     /// A table or view of a database or of Iceberg, such as `public.accounts`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<String>,
     /// The timestamp column that says when a row of the table was last changed. Without it, each period reads a whole snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
     /// The directory of a Delta table below the URL of the connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub delta: Option<String>,
     /// How often files and tables are looked at. Default: `1m`, and `1h` for warehouses and Iceberg.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub every: Option<String>,
     /// How old a cursor value must be before its row is read. Default: `1m`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub settle: Option<String>,
     /// Skips older messages, files or cursor values: a date, or a time with its zone.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
     /// When a row without a created time became known: at its commit (`arrival`), or at the time of its message, file, cursor or table
     /// version (`source`). The view needs a `created_time`. Default: `arrival`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub known: Option<Known>,
     /// How updates and deletions are followed. A topic can have `upsert` or `debezium`. With `mirror`, files or a table are compared with
     /// the view when they are rewritten. With `append`, rows that vanish from them stay in the view.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub changes: Option<Changes>,
     /// How often a table with a `cursor` is compared with the view as a whole, which finds deleted rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub compare: Option<String>,
     /// Skips messages or rows unless these fields have these values, as in `{type: [order_paid, order_cancelled]}`.
-    #[serde(rename = "where")]
+    #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     pub filter: Option<WrittenConditions>,
     /// Takes messages or rows for deletions if these fields have these values, as in `{deleted_at: {not: null}}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub deleted: Option<WrittenConditions>,
     /// Stops a mirror before it deletes a greater share of the keys, or moves a feature of a promoted model by a greater `distance` or
     /// `missing`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_drift: Option<Limit>,
 }
 
@@ -215,29 +227,17 @@ impl View {
             ("rejected_at", "timestamp"),
         ];
         let others = others.map(|(feature, data_type)| Feature::new(name(feature), data_type));
+        let view_name = Name::new(format!("{}{REJECTED}", self.name))
+            .map_err(|cause| Error::Invalid(format!("the view for its rejected messages: {cause}")))?;
         let view = Self {
-            name: Name::new(format!("{}{REJECTED}", self.name))
-                .map_err(|cause| Error::Invalid(format!("the view for its rejected messages: {cause}")))?,
             entity: Some(entity.name.clone()),
-            event_time: name("sent_at"),
-            created_time: None,
+            event_time: Some(name("sent_at")),
             ttl: self.retention.clone(),
             retention: self.retention.clone(),
-            naive_times: None,
-            from: BTreeMap::new(),
-            features: [error].into_iter().chain(others).collect(),
+            features: Some([error].into_iter().chain(others).collect()),
             owner: self.owner.clone(),
             description: Some(format!("The messages that the source of {} could not convert", self.name)),
-            tags: BTreeMap::new(),
-            identity: None,
-            computation: None,
-            files: None,
-            rules: Vec::new(),
-            fresh: None,
-            past: None,
-            unique_ids: None,
-            accept: Vec::new(),
-            source: None,
+            ..Self::named(view_name)
         };
         Ok((entity, view))
     }

@@ -15,17 +15,18 @@ impl Planner<'_> {
     pub(super) fn aggregates(
         &mut self,
         authored: &authored::View,
-        of: &authored::Aggregates,
+        events: &str,
+        listed: &[authored::Aggregate],
     ) -> Result<(), Error> {
         let entity = self.entity_of(authored)?.clone();
-        let events = self.events(authored, of)?;
+        let events = self.events(authored, events)?;
         let (mut features, mut functions, mut descriptions) = (Vec::new(), Vec::new(), Vec::new());
         let (engine, revision) = (self.engine, self.revision_of(&authored.name));
         let check = |text: &str, columns: &[(String, DataType)]| engine.check(revision, text, columns);
         let zone = revision.steps_follow_calendar().then(|| Zone::of(self.newest_of(&events)));
-        let count = of.aggregates.iter().map(aggregates::feature_count).fold(0, usize::saturating_add);
+        let count = listed.iter().map(aggregates::feature_count).fold(0, usize::saturating_add);
         check_limit("features", count, limits::FEATURES_PER_VIEW)?;
-        for aggregate in &of.aggregates {
+        for aggregate in listed {
             for (feature, function) in aggregates::features(aggregate, &events, zone, &check)? {
                 self.size.check_with(aggregate.description.as_ref().map_or(0, String::len))?;
                 descriptions.push((feature.name.clone(), aggregate.description.as_deref()));
@@ -135,10 +136,10 @@ impl Planner<'_> {
     }
 
     /// Returns the view version whose events are aggregated.
-    fn events(&self, authored: &authored::View, of: &authored::Aggregates) -> Result<ViewDefinition, Error> {
+    fn events(&self, authored: &authored::View, events: &str) -> Result<ViewDefinition, Error> {
         let wanted: VersionedName =
-            of.events.parse().map_err(|cause: NameError| Error::Invalid(format!("events: {cause}")))?;
-        let in_file = self.in_file.get(&wanted.name).and_then(|other| other.computation.as_ref());
+            events.parse().map_err(|cause: NameError| Error::Invalid(format!("events: {cause}")))?;
+        let computed_in_file = self.in_file.get(&wanted.name).filter(|other| !other.is_written());
         let not_events = |is_derived: bool| {
             let name = &wanted.name;
             let instead = match is_derived {
@@ -152,8 +153,8 @@ impl Planner<'_> {
                 "events: `{name}` is computed by the store, and cannot be aggregated; name a view with `identity`, or {instead}"
             ))
         };
-        if wanted.name == authored.name || in_file.is_some() {
-            return Err(not_events(matches!(in_file, Some(authored::Computation::Derived(_)))));
+        if wanted.name == authored.name || computed_in_file.is_some() {
+            return Err(not_events(computed_in_file.is_some_and(|other| other.sql.is_some())));
         }
         let events = self.catalog.view(&self.project, &wanted)?;
         match (&events.computation, &events.identity) {

@@ -30,8 +30,8 @@ const SHORTEST_PERIOD: DurationUs = DurationUs(60_000_000);
 const COLUMN_LINKS: usize = 32_768;
 
 impl Planner<'_> {
-    pub(super) fn derived(&mut self, authored: &authored::View, of: &authored::Derived) -> Result<(), Error> {
-        let view = self.resolve_derived(authored, of)?;
+    pub(super) fn derived(&mut self, authored: &authored::View, sql: &str) -> Result<(), Error> {
+        let view = self.resolve_derived(authored, sql)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
         let versions = self.catalog.view_versions(&view.project, &view.name);
         let Some(present) = versions.last().copied() else {
@@ -63,21 +63,19 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn resolve_derived(
-        &self,
-        authored: &authored::View,
-        of: &authored::Derived,
-    ) -> Result<ViewDefinition, Error> {
+    fn resolve_derived(&self, authored: &authored::View, sql: &str) -> Result<ViewDefinition, Error> {
         let entity = self.entity_of(authored)?;
         let ttl = duration("ttl", authored.ttl.as_deref())?;
         let kept_for = duration("retention", authored.retention.as_deref())?;
         retention::check(kept_for, ttl)?;
-        let schedule = of.refresh.as_ref().map(schedule).transpose().map_err(|why| why.within("refresh"))?;
-        let plan = of.plan.as_ref().ok_or_else(|| {
+        let schedule =
+            authored.refresh.as_ref().map(schedule).transpose().map_err(|why| why.within("refresh"))?;
+        let plan = authored.query_plan.as_ref().ok_or_else(|| {
             Error::Invalid("sql: no query engine has planned it; apply it with `lineate apply`".into())
         })?;
         let created_time = Name::new(CREATED_TIME).expect("invariant: lower-case letters and `_` are a name");
-        let features = features(entity, plan, [&authored.event_time, &created_time]);
+        let event_time = authored.event_time_column();
+        let features = features(entity, plan, [&event_time, &created_time]);
         let features = features.map_err(|why| why.within("sql"))?;
         let inputs = self.resolve_inputs(&authored.name, plan).map_err(|why| why.within("sql"))?;
         Ok(ViewDefinition {
@@ -88,7 +86,7 @@ impl Planner<'_> {
             version: self.catalog.versions_of_view(&self.project, &authored.name).len() as u32 + 1,
             entity: entity.name.clone(),
             keys: entity.keys.clone(),
-            event_time: authored.event_time.clone(),
+            event_time,
             created_time: Some(created_time),
             ttl,
             naive_times_are_utc: false,
@@ -96,7 +94,7 @@ impl Planner<'_> {
             features,
             retention: kept_for,
             identity: None,
-            computation: Some(Computation::Derived(Derived { sql: of.sql.clone(), inputs, schedule })),
+            computation: Some(Computation::Derived(Derived { sql: sql.to_owned(), inputs, schedule })),
             files: None,
             revision: self.revision_of(&authored.name),
         })

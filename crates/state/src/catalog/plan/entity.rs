@@ -6,7 +6,7 @@ use super::{Change, ChangeKind, Planner, check_limit, check_unique};
 use crate::{Error, catalog::authored};
 
 /// The entity of views that name none. It has no keys, and is defined with the first of them.
-const GLOBAL: &str = "global";
+pub(in crate::catalog) const GLOBAL: &str = "global";
 
 impl Planner<'_> {
     /// Defines [`GLOBAL`] if a view of the file needs it. A project exists as long as it has an entity, so one that only selects shared

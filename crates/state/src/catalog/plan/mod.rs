@@ -30,7 +30,7 @@ use minicbor::{Decode, Encode};
 use super::{
     Catalog, RESERVED_PROJECTS, ShorterRetention,
     answers::ChangedAnswers,
-    authored,
+    authored::{self, ViewKind},
     column_descriptions::{self, COLUMN_DESCRIPTIONS},
     history::{self, MovedWrites, OtherViews},
     on_demand::{self, CheckExpression},
@@ -39,6 +39,7 @@ use super::{
     watches::{Watch, WatchChange},
 };
 use crate::{Error, level::Level};
+pub(super) use entity::GLOBAL;
 pub use queries::QueryOutcome;
 
 /// The effect of applying a definition file.
@@ -276,8 +277,7 @@ impl Catalog {
     ) -> Result<Plan, Error> {
         let mut planner = Planner::begin(self, file, engine, revising)?;
         // Computed views come last, so that a file can have them before their inputs.
-        let (written, computed): (Vec<_>, Vec<_>) =
-            file.views.iter().partition(|view| view.computation.is_none());
+        let (written, computed): (Vec<_>, Vec<_>) = file.views.iter().partition(|view| view.is_written());
         for view in written.into_iter().chain(computed) {
             planner.any_view(view)?;
             planner.review_view(&view.name);
@@ -364,10 +364,10 @@ impl<'a> Planner<'a> {
 
 impl Planner<'_> {
     fn any_view(&mut self, view: &authored::View) -> Result<(), Error> {
-        let planned = self.check_kind(view).and_then(|()| match &view.computation {
-            None => self.view(view),
-            Some(authored::Computation::Aggregates(aggregates)) => self.aggregates(view, aggregates),
-            Some(authored::Computation::Derived(derived)) => self.derived(view, derived),
+        let planned = self.check_kind(view).and_then(|()| match view.kind() {
+            ViewKind::Written => self.view(view),
+            ViewKind::Aggregates { events, aggregates } => self.aggregates(view, events, aggregates),
+            ViewKind::Derived { sql } => self.derived(view, sql),
         });
         planned
             .and_then(|()| self.size.check(&self.resolved))
@@ -384,10 +384,10 @@ impl Planner<'_> {
             (_, Some(_)) => "a query",
             _ => "rows",
         };
-        let gets = match &authored.computation {
-            Some(authored::Computation::Aggregates(_)) => "aggregates",
-            Some(authored::Computation::Derived(_)) => "a query",
-            None => "rows",
+        let gets = match authored.kind() {
+            ViewKind::Aggregates { .. } => "aggregates",
+            ViewKind::Derived { .. } => "a query",
+            ViewKind::Written => "rows",
         };
         if has == gets {
             return Ok(());

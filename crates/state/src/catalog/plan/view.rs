@@ -29,7 +29,7 @@ impl Planner<'_> {
         }
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
-        let features = authored.features.iter();
+        let features = authored.features().iter();
         let features = features.map(|feature| (&feature.name, feature.description.as_deref()));
         self.note_columns(NodeKind::View, &authored.name, features);
         let Some(present) = present else {
@@ -152,8 +152,8 @@ impl Planner<'_> {
         if authored.identity.is_none() || ttl.is_some() {
             retention::check(kept_for, ttl)?;
         }
-        let mut features = Vec::with_capacity(authored.features.len());
-        for feature in &authored.features {
+        let mut features = Vec::with_capacity(authored.features().len());
+        for feature in authored.features() {
             let data_type: DataType = feature
                 .data_type
                 .parse()
@@ -161,14 +161,14 @@ impl Planner<'_> {
             features.push(Feature::new(feature.name.clone(), data_type));
         }
         check_limit("features", features.len(), limits::FEATURES_PER_VIEW)?;
-        let mut sources = sources(authored, &entity.keys)?;
-        let created_time = created_time(authored, &mut sources)?;
-        let columns = entity.keys.iter().map(|key| &key.name).chain([&authored.event_time]);
+        let event_time = authored.event_time_column();
+        let mut sources = sources(authored, &event_time, &entity.keys)?;
+        let created_time = created_time(authored, &event_time, &mut sources)?;
+        let columns = entity.keys.iter().map(|key| &key.name).chain([&event_time]);
         let columns = columns.chain(&created_time).chain(features.iter().map(|feature| &feature.name));
-        if created_time.as_ref() == Some(&authored.event_time) {
+        if created_time.as_ref() == Some(&event_time) {
             return Err(Error::Invalid(format!(
-                "`created_time` names the event time; if rows are known at once, write `created_time: {} + 0s`",
-                authored.event_time
+                "`created_time` names the event time; if rows are known at once, write `created_time: {event_time} + 0s`"
             )));
         }
         check_unique("column", columns)?;
@@ -180,7 +180,7 @@ impl Planner<'_> {
             version: self.catalog.versions_of_view(&self.project, &authored.name).len() as u32 + 1,
             entity: entity.name.clone(),
             keys: entity.keys.clone(),
-            event_time: authored.event_time.clone(),
+            event_time,
             created_time,
             ttl,
             naive_times_are_utc: authored.naive_times.is_some(),
@@ -189,7 +189,7 @@ impl Planner<'_> {
             retention: kept_for,
             identity: None,
             computation: None,
-            files: authored.files.clone().filter(|options| !options.is_empty()),
+            files: authored.file_options()?,
             revision: self.revision_of(&authored.name),
         })
     }
@@ -232,37 +232,39 @@ pub(super) fn duration(what: &str, text: Option<&str>) -> Result<Option<Duration
     duration.map_err(|cause| Error::Invalid(format!("{what}: {cause}")))
 }
 
-/// The name of a created time that follows from the event time.
-const KNOWN_AT: &str = "known_at";
-
 /// The column of the created time. If it follows from the event time, that becomes its source.
 fn created_time(
     authored: &authored::View,
+    event_time: &Name,
     sources: &mut Option<BTreeMap<Name, String>>,
 ) -> Result<Option<Name>, Error> {
     match &authored.created_time {
         None => Ok(None),
         Some(CreatedTime::Column(name)) => Ok(Some(name.clone())),
-        Some(CreatedTime::After(event_time, known_after)) if *event_time == authored.event_time => {
-            let name = Name::new(KNOWN_AT).expect("invariant: lower-case letters and `_` are a name");
+        Some(CreatedTime::After(named, known_after)) if named == event_time => {
+            let name =
+                Name::new(CreatedTime::KNOWN_AT).expect("invariant: lower-case letters and `_` are a name");
             let source = ViewDefinition::after(event_time, *known_after);
             sources.get_or_insert_default().insert(name.clone(), source);
             Ok(Some(name))
         }
         Some(CreatedTime::After(other, _)) => Err(Error::Invalid(format!(
-            "created_time: `{other}` is not the event time of the view; write `{} + 1d`, for example",
-            authored.event_time
+            "created_time: `{other}` is not the event time of the view; write `{event_time} + 1d`, for example"
         ))),
     }
 }
 
 /// The columns that have another name in the data.
-fn sources(authored: &authored::View, keys: &[KeyColumn]) -> Result<Option<BTreeMap<Name, String>>, Error> {
+fn sources(
+    authored: &authored::View,
+    event_time: &Name,
+    keys: &[KeyColumn],
+) -> Result<Option<BTreeMap<Name, String>>, Error> {
     let created_time = match &authored.created_time {
         Some(CreatedTime::Column(name)) => Some(name),
         _ => None,
     };
-    let times = [&authored.event_time].into_iter().chain(created_time);
+    let times = [event_time].into_iter().chain(created_time);
     let known: Vec<&Name> = keys.iter().map(|key| &key.name).chain(times).collect();
     if let Some(unknown) = authored.from.keys().find(|name| !known.contains(name)) {
         return Err(Error::Invalid(format!(
@@ -270,9 +272,12 @@ fn sources(authored: &authored::View, keys: &[KeyColumn]) -> Result<Option<BTree
         )));
     }
     let features =
-        authored.features.iter().filter_map(|feature| Some((&feature.name, feature.from.as_ref()?)));
-    let sources: BTreeMap<Name, String> =
+        authored.features().iter().filter_map(|feature| Some((&feature.name, feature.from.as_ref()?)));
+    let mut sources: BTreeMap<Name, String> =
         authored.from.iter().chain(features).map(|(name, source)| (name.clone(), source.clone())).collect();
+    if authored.event_time.is_none() {
+        sources.insert(event_time.clone(), ViewDefinition::WRITE_TIME.to_owned());
+    }
     let mut distinct = BTreeSet::new();
     match sources.values().find(|source| !distinct.insert(*source)) {
         Some(twice) => Err(Error::Invalid(format!("from: two columns are taken from `{twice}`"))),

@@ -10,8 +10,8 @@ use crate::{
     catalog::{
         authored::{self, Definitions},
         watches::{
-            Action, BROKEN_RULES, Check, Expectation, FROM_RULES, Gate, HELD, Metric, Monitor, RESULTS, Rule,
-            ViewWatch, Watch, WatchChange, has_id_columns, has_same_ids, holds_rows_of,
+            Action, BROKEN_RULES, Check, Expectation, Gate, HELD, Metric, Monitor, RESULTS, Rule, ViewWatch,
+            Watch, WatchChange, has_id_columns, has_same_ids, holds_rows_of,
         },
     },
 };
@@ -210,7 +210,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the view for the held rows of another one: it has the same columns, and the names of the broken rules.
+    /// Plans the view for the held rows of another one, with the renames of that one.
     fn held_view(&mut self, of: &authored::View) -> Result<(), Error> {
         let name = Name::new(format!("{}{HELD}", of.name))
             .map_err(|cause| Error::Invalid(format!("the view for its held rows: {cause}")))?;
@@ -220,7 +220,7 @@ impl Planner<'_> {
                 .view_versions(&self.project, &name)
                 .last()
                 .is_some_and(|other| holds_rows_of(other).is_none());
-        if is_taken || of.features.iter().any(|feature| feature.name.as_str() == BROKEN_RULES) {
+        if is_taken || of.features().iter().any(|feature| feature.name.as_str() == BROKEN_RULES) {
             return Err(Error::Invalid(format!(
                 "`else: hold` defines the view `{name}` with the feature `{BROKEN_RULES}`; rename the view or feature that has this name"
             )));
@@ -236,41 +236,13 @@ impl Planner<'_> {
         // If another feature has or had the old name, only the view itself can tell whether the rename is new.
         let had = |name: &Name| before.is_some_and(|view| view.feature(name.as_str()).is_some());
         let is_plain_rename = |name: &Name, was: &Name| {
-            of.features.iter().all(|feature| feature.name != *was) && !(had(name) && had(was))
+            of.features().iter().all(|feature| feature.name != *was) && !(had(name) && had(was))
         };
-        let features = of.features.iter().map(|feature| authored::Feature {
-            was: feature
-                .was
-                .clone()
-                .filter(|was| is_plain_rename(&feature.name, was))
-                .or_else(|| former_name(&feature.name)),
-            from: None,
-            description: None,
-            ..feature.clone()
-        });
-        let broken = Name::new(BROKEN_RULES).expect("invariant: lower-case letters and `_` are a name");
-        let held = authored::View {
-            name,
-            ttl: of.retention.clone(),
-            from: Default::default(),
-            features: features
-                .chain([authored::Feature {
-                    from: Some(FROM_RULES.to_owned()),
-                    ..authored::Feature::new(broken, "string")
-                }])
-                .collect(),
-            description: Some(format!("The rows that rules keep out of {}", of.name)),
-            tags: Default::default(),
-            identity: None,
-            files: None,
-            rules: Vec::new(),
-            fresh: None,
-            past: None,
-            unique_ids: None,
-            accept: Vec::new(),
-            source: None,
-            ..of.clone()
-        };
+        let mut held = of.of_held(name);
+        for (held_feature, feature) in held.features.iter_mut().flatten().zip(of.features()) {
+            let stated = feature.was.clone().filter(|was| is_plain_rename(&feature.name, was));
+            held_feature.was = stated.or_else(|| former_name(&feature.name));
+        }
         self.own_view(&held)
     }
 
