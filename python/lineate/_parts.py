@@ -419,7 +419,7 @@ def verify_part(
         one if part.name in one.subject else Finding(one.kind, f"{part.name}: {one.subject}", one.problem)
         for one in report.findings
     ]
-    return VerifyReport(report.verified, report.checks, findings, report.head)
+    return VerifyReport(report.verified, report.checks, findings, report.head, report.not_compared)
 
 
 def report_of(listed: Listing, reports: Sequence[VerifyReport]) -> VerifyReport:
@@ -434,4 +434,5 @@ def report_of(listed: Listing, reports: Sequence[VerifyReport]) -> VerifyReport:
         findings[_FINDINGS:] = [Finding("corrupt", listed.dataset, f"{len(findings) - _FINDINGS:,} more problems")]
     heads = [report.head for report in reports if report.head]
     head = max(heads, key=lambda head: int(head.partition(":")[0]), default="")
-    return VerifyReport(bool(reports) and all(reports), checks, findings, head)
+    not_compared = sum(report.not_compared for report in reports)
+    return VerifyReport(bool(reports) and all(reports), checks, findings, head, not_compared)

@@ -9,10 +9,11 @@ from html import escape
 from typing import Any
 
 from . import _html, _text, _wire
+from ._actions import with_actions
 from ._client import Client, warn
 from ._progress import Progress
 from ._times import Time, from_us
-from .errors import GateError, LineateError, in_python
+from .errors import GateError, LineateError
 
 PASSED = "passed"
 _STATES = ("failed", "unknown", PASSED)
@@ -178,8 +179,8 @@ def result_of(message: Any) -> CheckResult:
     return CheckResult(
         project=message.project,
         check=message.check,
-        **_outcome(message.summary),
-        findings=[CheckFinding(finding.column, **_outcome(finding)) for finding in message.findings],
+        **_outcome(message.summary, message.actions),
+        findings=[CheckFinding(finding.column, **_outcome(finding, message.actions)) for finding in message.findings],
         models=list(message.models),
         query=message.query or None,
         checked_at=_time(message, "checked_at_us"),
@@ -188,9 +189,10 @@ def result_of(message: Any) -> CheckResult:
     )
 
 
-def _outcome(finding: Any) -> dict[str, Any]:
+def _outcome(finding: Any, actions: Any) -> dict[str, Any]:
     numbers = {name: getattr(finding, name) if finding.HasField(name) else None for name in ("value", "limit")}
-    texts = {"state": finding.state, "statistic": finding.statistic or None, "detail": in_python(finding.detail)}
+    detail = with_actions(finding.detail, actions)
+    texts = {"state": finding.state, "statistic": finding.statistic or None, "detail": detail}
     return numbers | texts | {"window": _time(finding, "window_us")}
 
 

@@ -28,6 +28,8 @@ class VerifyReport:
     head: str
     """The state of the ledger, `SIZE:ROOT`. Keep it, and a later verification can prove that nothing before was
     changed."""
+    not_compared: int = 0
+    """How many training sets or parts could not be compared in full. `checks` says why."""
 
     @classmethod
     def of(cls, message: Any) -> VerifyReport:
@@ -35,7 +37,7 @@ class VerifyReport:
         checks = {check.name: check.count for check in message.checks}
         findings = [Finding(finding.kind, finding.subject, finding.problem) for finding in message.findings]
         head = f"{message.checkpoint.size}:{message.checkpoint.root.hex()}"
-        return cls(message.verified, checks, findings, head)
+        return cls(message.verified, checks, findings, head, message.not_compared)
 
     def __bool__(self) -> bool:
         return self.verified
@@ -43,7 +45,7 @@ class VerifyReport:
     def _verdict(self) -> str:
         if not self:
             return "NOT verified"
-        return "partly verified" if any("not compared" in name for name in self.checks) else "verified"
+        return "partly verified" if self.not_compared else "verified"
 
     def __repr__(self) -> str:
         lines = [f"{count:,} {name}" for name, count in self.checks.items()]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _wire
+from ._actions import with_actions
 from ._client import Client
 from ._connection import Retry
 from ._progress import Progress
@@ -87,7 +88,8 @@ class ReplayedSource:
 def _replay(client: Client, request: Any, on_progress: Progress | None) -> ReplayedSource:
     report = client.connection.follow_again("Sources.Replay", request, on_progress, Retry.PATIENT_ATTEMPTS)
     if report.confirmation and not request.plan:
-        raise InvalidError(f"{in_python(report.confirmation)}; nothing was replayed, and `yes=True` confirms it")
+        confirmation = with_actions(report.confirmation, report.actions)
+        raise InvalidError(f"{confirmation}; nothing was replayed, and `yes=True` confirms it")
     return ReplayedSource(
         load=report.load or None,
         replaced=report.replaced,
@@ -99,13 +101,13 @@ def _replay(client: Client, request: Any, on_progress: Progress | None) -> Repla
         unfit=report.unfit,
         removed=report.removed,
         skipped=report.skipped,
-        notices=tuple(report.notices),
+        notices=tuple(with_actions(notice, report.actions) for notice in report.notices),
         rewrites=report.rewrites,
     )
 
 
 def _status_of(message: Any) -> SourceStatus:
-    texts = {name: in_python(getattr(message, name)) or None for name in ("error", "doubt")}
+    texts = {name: with_actions(getattr(message, name), message.actions) or None for name in ("error", "doubt")}
     return SourceStatus(
         project=message.project,
         view=message.view,

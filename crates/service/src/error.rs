@@ -113,7 +113,7 @@ pub enum Error {
     Gate(Phrase),
     /// A source has not caught up in the time that the caller waits.
     #[error("{0}")]
-    SourceBehind(String),
+    SourceBehind(Phrase),
 }
 
 /// A result of this crate.
@@ -172,7 +172,7 @@ impl HasKind for Error {
 
     fn actions(&self) -> Vec<Action> {
         match self {
-            Self::Gate(why) => why.actions().to_vec(),
+            Self::Gate(why) | Self::SourceBehind(why) => why.actions().to_vec(),
             Self::Node(error) => error.actions(),
             Self::Training(error) => error.actions(),
             Self::Segment(error) => error.actions(),

@@ -16,7 +16,7 @@ use lineate_state::{
     catalog::sources::{Changes, Origin, Source},
     command::SourceMode,
 };
-use lineate_types::{DurationUs, Name, TimestampUs};
+use lineate_types::{Action, DurationUs, ErrorKind, Name, Phrase, Problem, TimestampUs, phrase};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -63,7 +63,7 @@ pub fn wait(app: &App, request: &WaitForSourceRequest) -> Result<Events<WaitForS
     use wait_for_source_event::Event;
     let (project, view) = named(app, &request.view)?;
     if app.is_embedded() {
-        return Err(Error::Invalid(format!("{NEEDS_SERVER}, and wait there with `--addr`")));
+        return Err(needs_server("wait"));
     }
     let (app, limit) = (app.clone(), request.timeout_us.map_or(Duration::MAX, Duration::from_micros));
     // Waiting is no work, so it takes no permit.
@@ -136,7 +136,7 @@ pub fn replay(app: &App, request: &v1::ReplaySourceRequest) -> Result<Events<v1:
     let (project, view) = named(app, &request.view)?;
     crate::writes::governed::check_replay(app, &project, &view)?;
     if app.is_embedded() {
-        return Err(Error::Invalid(format!("{NEEDS_SERVER}, and replay it there with `--addr`")));
+        return Err(needs_server("replay it"));
     }
     let options = ReplayOptions {
         since: parse::time(request.since_us),
@@ -166,7 +166,7 @@ pub fn replay(app: &App, request: &v1::ReplaySourceRequest) -> Result<Events<v1:
     )
 }
 
-fn replay_notices(source: &Source, rows: &ReplayedRows) -> Vec<String> {
+fn replay_notices(source: &Source, rows: &ReplayedRows) -> Vec<Phrase> {
     let is_table = matches!(source.origin, Origin::Table { .. } | Origin::Delta { .. });
     let is_mirror = source.changes == Some(Changes::Mirror);
     let mut notices = Vec::new();
@@ -189,81 +189,82 @@ fn replay_notices(source: &Source, rows: &ReplayedRows) -> Vec<String> {
     if rows.rewrites {
         notices.push("earlier loads and pushes are rewritten, and can then only be withdrawn together");
     }
-    let mut notices: Vec<String> = notices.into_iter().map(str::to_owned).collect();
+    let mut notices: Vec<Phrase> = notices.into_iter().map(Phrase::from).collect();
     if !rows.empty_features.is_empty() {
         let names = rows.empty_features.join("`, `");
-        notices.push(format!("the source has no value for `{names}`; check the name or `from` in the view"));
+        notices.push(phrase!("the source has no value for `{names}`; check the name or `from` in the view"));
     }
     if rows.rejected > 0 {
-        notices.push(format!(
-            "the source has rejected messages or files ({}); `lineate source retry {}` reads them again",
-            rows.rejected, source.view
+        notices.push(phrase!(
+            "the source has rejected messages or files ({}); {retry} reads them again",
+            rows.rejected;
+            retry = Action::retry_source(&source.view)
         ));
     }
     notices
 }
 
 /// What a caller must confirm.
-fn replay_warnings(source: &Source, rows: &ReplayedRows) -> Vec<String> {
+fn replay_warnings(source: &Source, rows: &ReplayedRows) -> Vec<Phrase> {
     let ReplayedRows { returned, skipped, guessed, left_behind, doubled, outdated, emptied, removed, .. } =
         *rows;
     let view = &source.view;
     let mut warnings = Vec::new();
     if returned > 0 {
-        warnings.push(format!("withdrawn rows would return (up to {returned})"));
+        warnings.push(phrase!("withdrawn rows would return (up to {returned})"));
     }
     if skipped > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "messages whose rows are not found would be skipped ({skipped}), because the topic has updates or deletions; to get them \
              all, define a new view with this source"
         ));
     }
     if guessed > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "events without an id would be replaced by messages that share only their keys and time ({guessed}); if these are other \
              events, the stored ones are lost"
         ));
     }
     if left_behind > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "rows that the source no longer has would stay in an earlier version ({left_behind}); to keep them, run \
-             `lineate fill {view}` first"
+             {fill} first";
+            fill = Action::fill(view)
         ));
     }
     if doubled > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "rows would be added beside stored ones of the same period that were not found in the source ({doubled}); if those are the \
              same rows with another form of a key, id or time, they would count twice, so withdraw them first"
         ));
     }
     if rows.revived > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "rows would be added that may be earlier versions of events that were erased by a second key ({}); if so, remove all \
              versions of those events from the source first",
             rows.revived
         ));
     }
     if outdated > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "rows that were updated, deleted or not read again would keep their old values, and null for an added feature (up to \
              {outdated}); a model can learn from that which rows change later, so train on labels after the replay"
         ));
         if source.compare.is_some() {
-            warnings.push("rows whose cursor is null are not read again".to_owned());
+            warnings.push("rows whose cursor is null are not read again".into());
         }
         if source.filter.is_some() {
-            warnings.push(
-                "rows that `where` leaves out now stay in the past, unless you withdraw them".to_owned(),
-            );
+            warnings
+                .push("rows that `where` leaves out now stay in the past, unless you withdraw them".into());
         }
     }
     if emptied > 0 {
-        warnings.push(format!(
+        warnings.push(phrase!(
             "rows would get nulls in place of values ({emptied}); check each `from` of the view"
         ));
     }
     if removed > 0 {
-        warnings.push(format!("rows whose messages `where` leaves out now would be removed ({removed})"));
+        warnings.push(phrase!("rows whose messages `where` leaves out now would be removed ({removed})"));
     }
     warnings
 }
@@ -275,6 +276,8 @@ fn replay_report(
     options: ReplayOptions,
 ) -> v1::ReplayedSource {
     let must_ask = rows.needs_confirmation() && !options.is_confirmed;
+    let notices = replay_notices(source, rows);
+    let confirmation = must_ask.then(|| Phrase::join(replay_warnings(source, rows), "; "));
     v1::ReplayedSource {
         view: format!("{project}/{}", source.view),
         load: rows.load.map(|load| format!("load:l{}", load.0)),
@@ -288,8 +291,9 @@ fn replay_report(
         rewrites: rows.rewrites,
         removed: rows.removed,
         skipped: rows.skipped,
-        notices: replay_notices(source, rows),
-        confirmation: must_ask.then(|| replay_warnings(source, rows).join("; ")),
+        actions: lineate_proto::actions(notices.iter().chain(&confirmation).flat_map(Phrase::actions)),
+        notices: notices.iter().map(ToString::to_string).collect(),
+        confirmation: confirmation.as_ref().map(ToString::to_string),
     }
 }
 
@@ -322,8 +326,8 @@ async fn check_going_on(app: &App, project: &Name, view: &Name) -> Result<()> {
         let is_observed = app.node().sources().observation(project, view).is_some();
         if let SourceMode::Stopped(why) = app.node().sources().stored(project, view)?.mode {
             let refusal =
-                lineate_state::Error::Conflict(format!("the source of `{view}` stays stopped: {why}"));
-            return Err(NodeError::from(refusal).into());
+                phrase!("the source of `{view}` stays stopped: {why}"; why = Phrase::from_stored(&why));
+            return Err(Problem::new(ErrorKind::Conflict, refusal).into());
         }
         if is_observed || !app.leads() || since.elapsed() >= RESUME_TIMEOUT {
             return Ok(());
@@ -353,12 +357,14 @@ async fn wait_at_most(
         (state, _) => format!("is {}", state.as_str()),
     };
     let behind = status.behind.filter(|behind| *behind > 0).map(|behind| format!(", {behind} behind"));
-    let why = status.error.map(|error| format!(": {error}"));
-    let why = why.or_else(|| status.notices.first().map(|notice| format!("; its status notes: {notice}")));
-    Err(Error::SourceBehind(format!(
-        "the source of {view} has not caught up in time; it {doing}{}{}",
-        behind.unwrap_or_default(),
-        why.unwrap_or_default()
+    let why = status.error.map(|error| phrase!(": {error}"; error = Phrase::from_stored(&error)));
+    let why = why.or_else(|| {
+        status.notices.first().map(|notice| phrase!("; its status notes: {notice}"; notice = notice))
+    });
+    Err(Error::SourceBehind(phrase!(
+        "the source of {view} has not caught up in time; it {doing}{}{why}",
+        behind.unwrap_or_default();
+        why = why.unwrap_or_default()
     )))
 }
 
@@ -402,16 +408,26 @@ async fn status(app: &App, project: &Name, view: &Name) -> Result<SourceStatus> 
 }
 
 fn no_source(view: &Name) -> Error {
-    NodeError::NotFound(format!(
-        "view `{view}` has no `source`; `lineate source status` lists those that have one"
-    ))
+    let why = phrase!("view `{view}` has no `source`; {list} lists those that have one"; list = Action::list_sources());
+    Problem::new(ErrorKind::NotFound, why).into()
+}
+
+/// Refuses what an embedded store cannot do with a source.
+fn needs_server(task: &str) -> Error {
+    Problem::invalid(
+        phrase!("{NEEDS_SERVER}, and {task} there with {option}"; option = Action::option_address()),
+    )
     .into()
 }
 
 fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
     let mut notices = status.notices;
     notices.extend(app.is_embedded().then(|| NEEDS_SERVER.to_owned()));
+    // The state of a source keeps why it has stopped as a text, and the leader passes on its other errors like that one.
+    let stored =
+        Phrase::join(status.error.iter().chain(&status.doubt).map(|text| Phrase::from_stored(text)), " ");
     v1::SourceStatus {
+        actions: lineate_proto::actions(stored.actions()),
         project: status.project.to_string(),
         view: status.view.to_string(),
         origin: status.origin,

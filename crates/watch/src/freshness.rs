@@ -11,9 +11,8 @@ use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::catalog::sources::{Origin, is_timed_by_source};
 use lineate_types::{BucketRange, DurationUs, Name, TimestampUs, VersionedName, ViewDefinition};
 
-use crate::{CheckResult, Finding, Present, Result, State, blocking, models};
+use crate::{CheckResult, Finding, Present, Result, State, blocking, models, result::FindingCode};
 
-const NOT_LISTED: &str = "its source is not running, or was not listed yet";
 /// A day, an hour, a minute and a second, in microseconds.
 const AGE_UNITS_US: [i64; 4] = [86_400_000_000, 3_600_000_000, 60_000_000, 1_000_000];
 
@@ -91,12 +90,6 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Whether a mirror has not passed, but may once the leader has listed its source.
-pub(crate) fn is_premature(result: &CheckResult) -> bool {
-    let Finding { state, detail, .. } = &result.summary;
-    *state != State::Passed && detail.as_deref().is_some_and(|detail| detail.contains(NOT_LISTED))
-}
-
 impl Mirror {
     /// `None` unless the view has a source that compares them.
     async fn of(node: &Node, view: &ViewDefinition) -> Result<Option<Self>> {
@@ -166,7 +159,7 @@ impl Mirror {
         let age_of = |time: TimestampUs| (time.min(present.now) <= at).then(|| rounded_age(time, at));
         parts.extend(match self.last_delivery {
             Delivery::Untimed => None,
-            Delivery::NotListed => Some(NOT_LISTED.to_owned()),
+            Delivery::NotListed => Some("its source is not running, or was not listed yet".to_owned()),
             Delivery::Absent => Some("its source has no data".to_owned()),
             Delivery::File(time) if is_in_future(time) => {
                 Some("the newest file is dated in the future, so write it again".to_owned())
@@ -180,7 +173,11 @@ impl Mirror {
             }
         });
         parts.extend(self.changed_at.and_then(age_of).map(|age| format!("the view last changed {age} ago")));
-        Finding::new("", state, parts.join("; "))
+        let may_still_pass = state != State::Passed && matches!(self.last_delivery, Delivery::NotListed);
+        Finding {
+            code: may_still_pass.then_some(FindingCode::Premature),
+            ..Finding::new("", state, parts.join("; "))
+        }
     }
 }
 

@@ -12,6 +12,9 @@ const NAMED: usize = 10;
 /// Follows the column of a recorded finding of skew. The column is a key, and the same feature has a finding of drift.
 const SKEW_SUFFIX: &str = " (skew)";
 
+/// How a monitor's summary begins if its alias has no version. Stored results have only these words, so they must not change.
+pub(crate) const NO_VERSION: &str = "no version has the alias";
+
 /// The outcome of a check, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -71,6 +74,22 @@ pub struct Finding {
     /// The id of a prediction with skew. It is a value of a row, so it is not recorded.
     #[serde(skip)]
     pub(crate) example: Option<String>,
+    /// What exactly it says, if other code reacts to that. It is not recorded.
+    #[serde(skip)]
+    pub(crate) code: Option<FindingCode>,
+}
+
+/// The findings to which other code reacts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FindingCode {
+    /// The leader has not yet seen a source work or fail for good.
+    Premature,
+    /// It stands in for a recorded result that cannot be told from the rows of callers.
+    Doubtful,
+    /// A column is above its limit, but was not in the window before.
+    FirstTimeAbove,
+    /// No version has the alias that a monitor watches.
+    NoVersion,
 }
 
 impl State {
@@ -101,16 +120,20 @@ impl Finding {
         self
     }
 
-    /// Leaves out all that can quote rows. The detail then says where to find the cause.
+    /// Leaves out what is not recorded, which includes all that can quote rows. The detail then says where to find the cause.
     pub(crate) fn without_cause(mut self) -> Self {
         if let Some((detail, _)) = self.detail.as_mut().zip(self.cause.take()) {
             detail.push_str("; `lineate check` says why");
         }
-        Self { example: None, ..self }
+        Self { example: None, code: None, ..self }
     }
 
     pub(crate) fn caused_by(self, error: &crate::Error) -> Self {
         Self { cause: Some(error.to_string()), ..self }
+    }
+
+    pub(crate) fn with_code(self, code: FindingCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     pub(crate) fn is_skew(&self) -> bool {
@@ -122,10 +145,11 @@ impl Finding {
         if self.is_skew() { format!("{}{SKEW_SUFFIX}", self.column) } else { self.column.clone() }
     }
 
-    /// Undoes [`Self::recorded_column`].
-    pub(crate) fn with_plain_column(self) -> Self {
+    /// A recorded finding as it was found: undoes [`Self::recorded_column`], and tells its code from its text.
+    pub(crate) fn read_back(self) -> Self {
         let column = self.column.trim_end_matches(SKEW_SUFFIX).to_owned();
-        Self { column, ..self }
+        let has_no_version = self.detail.as_deref().is_some_and(|detail| detail.starts_with(NO_VERSION));
+        Self { column, code: has_no_version.then_some(FindingCode::NoVersion), ..self }
     }
 
     pub(crate) fn new(column: &str, state: State, detail: impl Into<String>) -> Self {
@@ -164,6 +188,11 @@ impl CheckResult {
     pub(crate) fn new(project: &Name, check: String, checked_at: TimestampUs, summary: Finding) -> Self {
         let (findings, models, query) = Default::default();
         Self { project: project.clone(), check, checked_at, since: None, summary, findings, models, query }
+    }
+
+    /// Whether its summary or one of its parts has this code.
+    pub(crate) fn has(&self, code: FindingCode) -> bool {
+        self.findings.iter().chain([&self.summary]).any(|finding| finding.code == Some(code))
     }
 
     /// What an alert says: the state, and the parts that fail.

@@ -15,8 +15,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, alerts, blocking, latest_rows::HistoryStamp,
-    result::optional_time, writers::Writers,
+    CheckResult, Finding, Present, Result, State, alerts, blocking,
+    latest_rows::HistoryStamp,
+    result::{FindingCode, optional_time},
+    writers::Writers,
 };
 
 const DOUBTFUL: &str =
@@ -97,7 +99,7 @@ pub(crate) async fn latest(
         let [known, other] =
             [&own, &possible].map(|results| results.get(&check).map(|result| result.checked_at));
         if known != other && known <= Some(mixed_until) {
-            let unknown = Finding::new("", State::Unknown, DOUBTFUL);
+            let unknown = Finding::new("", State::Unknown, DOUBTFUL).with_code(FindingCode::Doubtful);
             own.insert(
                 check.clone(),
                 CheckResult::new(project, check, mixed_until.min(present.now), unknown),
@@ -136,11 +138,6 @@ async fn latest_rows(
 fn later_than(time: TimestampUs) -> WantedRows {
     let min = TimestampUs(time.0.saturating_add(1));
     WantedRows { event_times: TimeRange { min, max: TimestampUs::MAX }, ..WantedRows::EVERYTHING }
-}
-
-/// Whether [`latest`] has put this in the place of a result.
-pub(crate) fn is_doubtful(result: &CheckResult) -> bool {
-    result.summary.detail.as_deref() == Some(DOUBTFUL)
 }
 
 fn withdrawn(node: &Node, view: &ViewDefinition, present: Present) -> Withdrawals {
@@ -194,7 +191,7 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
         rows.into_iter().partition(|row| row.finding.column.is_empty());
     let mut findings: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for Row { check, checked_at, finding, .. } in parts {
-        findings.entry((check, checked_at)).or_default().push(finding.with_plain_column());
+        findings.entry((check, checked_at)).or_default().push(finding.read_back());
     }
     let result = |row: Row| {
         let mut findings = findings.remove(&(row.check.clone(), row.checked_at)).unwrap_or_default();
@@ -205,7 +202,7 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
             findings,
             models,
             since,
-            ..CheckResult::new(project, row.check, row.checked_at?, row.finding)
+            ..CheckResult::new(project, row.check, row.checked_at?, row.finding.read_back())
         })
     };
     summaries.into_iter().filter_map(result).collect()

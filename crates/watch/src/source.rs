@@ -11,8 +11,8 @@ use lineate_state::{
 use lineate_types::{DurationUs, EventIdentity, Name, ViewDefinition};
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, blocking, invalid, models::AtRiskOfViews, results,
-    writers::Writers,
+    CheckResult, Finding, Present, Result, State, blocking, invalid, models::AtRiskOfViews,
+    result::FindingCode, results, writers::Writers,
 };
 
 /// How long a source may retry before its check fails.
@@ -23,9 +23,6 @@ const DRIFT: &str = "(drift)";
 const REJECTED: &str = "(rejected)";
 const DOUBT: &str = "(doubt)";
 
-const NOT_REACHED: &str = "no server has reached it yet";
-const NOT_READ: &str = "nothing was read since it was started again";
-const ONLY_RETRIED: &str = "it has only retried since it was started";
 /// How the notices begin that name a field or a value of a condition.
 const NEVER_MET: &str = "no message has had ";
 
@@ -198,15 +195,6 @@ fn unseen_changes(source: &Source) -> Option<&'static str> {
     }
 }
 
-/// Whether a result was made before the leader had seen the source work or fail for good.
-pub(crate) fn is_premature(result: &CheckResult) -> bool {
-    let is_early = |detail: &str| [NOT_REACHED, NOT_READ, ONLY_RETRIED].contains(&detail);
-    result
-        .findings
-        .iter()
-        .any(|finding| finding.column == STATE && finding.detail.as_deref().is_some_and(is_early))
-}
-
 /// What is wrong. `before` is what the last result has found. The state is last, because its cause ends the summary.
 fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<Finding> {
     let view = &status.view;
@@ -222,18 +210,23 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
     let earlier_state = earlier(STATE).or_else(|| earlier(DRIFT));
     let has_failed = earlier_state.is_some_and(|finding| finding.state == State::Failed);
     let is_overdue = has_failed || status.retrying_for.is_some_and(|retrying| retrying.0 >= RETRY_LIMIT.0);
+    let failed = |detail: &str| Finding::new(STATE, State::Failed, detail);
+    let premature =
+        |detail: &str| Finding::new(STATE, State::Unknown, detail).with_code(FindingCode::Premature);
+    let with_error = |finding: Finding| Finding { cause: status.error.clone(), ..finding };
     let state = match status.state {
-        SourceState::Stopped => Some((State::Failed, "it has stopped")),
-        SourceState::Retrying if is_overdue => Some((State::Failed, "its retries keep failing")),
-        SourceState::Paused => Some((State::Unknown, "it is paused")),
-        SourceState::Following if !status.is_observed => Some((State::Unknown, NOT_REACHED)),
-        SourceState::Retrying if is_unproven => Some((State::Unknown, ONLY_RETRIED)),
-        SourceState::Following if is_unproven && earlier_state.is_some() => Some((State::Unknown, NOT_READ)),
+        SourceState::Stopped => Some(with_error(failed("it has stopped"))),
+        SourceState::Retrying if is_overdue => Some(with_error(failed("its retries keep failing"))),
+        SourceState::Paused => Some(Finding::new(STATE, State::Unknown, "it is paused")),
+        SourceState::Following if !status.is_observed => Some(premature("no server has reached it yet")),
+        SourceState::Retrying if is_unproven => {
+            Some(with_error(premature("it has only retried since it was started")))
+        }
+        SourceState::Following if is_unproven && earlier_state.is_some() => {
+            Some(premature("nothing was read since it was started again"))
+        }
         SourceState::Following | SourceState::Retrying => None,
     };
-    let has_error = matches!(status.state, SourceState::Stopped | SourceState::Retrying);
-    let cause = status.error.clone().filter(|_| has_error);
-    let state = state.map(|(state, detail)| Finding { cause, ..Finding::new(STATE, state, detail) });
     [rejected, doubt, state].into_iter().flatten().collect()
 }
 

@@ -21,6 +21,7 @@ use crate::{
     models::AtRiskOfViews,
     monitor::{self, Baselines, Distributions, Redefinitions},
     query,
+    result::FindingCode,
     results::{self, Row},
     source,
     writers::Writers,
@@ -234,7 +235,7 @@ impl Watcher {
         let (key, term) = ((result.project.clone(), result.check.clone()), node.health().log().term);
         let mut schedule = self.lock();
         let known = schedule.unreached.remove(&key).filter(|(of_term, _)| *of_term == term);
-        if !source::is_premature(result) && !freshness::is_premature(result) {
+        if !result.has(FindingCode::Premature) {
             return false;
         }
         let since = known.map_or(result.checked_at, |(_, since)| since);
@@ -375,7 +376,7 @@ impl Watcher {
                 if is_current == Some(true) || self.lock().addresses.contains(&key.1) {
                     // A doubtful result is due at once.
                     let ran =
-                        if results::is_doubtful(&result) { TimestampUs::MIN } else { result.checked_at };
+                        if result.has(FindingCode::Doubtful) { TimestampUs::MIN } else { result.checked_at };
                     last.insert(key, (ran, result.summary.state));
                 } else if is_current.is_none() && !key.1.starts_with(alerts::PREFIX) {
                     let columns = [&result.summary].into_iter().chain(&result.findings);

@@ -57,13 +57,11 @@ pub(crate) async fn verify(visit: Visit) -> Result<Reply> {
     let what = node
         .as_ref()
         .map_or_else(|| Cell::from("this node's store"), |node| Cell::link(&node.title(), links::node(&id)));
-    let skipped = report.checks.iter().filter(|check| check.name.contains(verify::NOT_COMPARED));
-    let skipped: u64 = skipped.map(|check| check.count).sum();
     let (title, verdict) = if !report.verified {
         let problems = words::counted(report.findings.len() as u64, "problem");
         ("Not verified", Notice::bad(format!("The checks found {problems}.")))
-    } else if skipped > 0 {
-        let sets = words::counted(skipped, "training set");
+    } else if report.not_compared > 0 {
+        let sets = words::counted(report.not_compared, "training set");
         let text = format!(
             "{sets} could not be compared in full; the table says why. The other checks found no problem."
         );

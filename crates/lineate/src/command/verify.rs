@@ -87,7 +87,7 @@ impl Report for Verdict {
         let report = &self.report;
         let verdict = if !report.verified {
             "is not verified"
-        } else if report.checks.iter().any(|check| check.name.contains("not compared")) {
+        } else if report.not_compared > 0 {
             "is partly verified"
         } else {
             "is verified"

@@ -5,13 +5,15 @@ mod examples;
 pub mod gates;
 mod system;
 
+use std::collections::BTreeSet;
+
 use lineate_node::api::{OnProgress, Progress};
 use lineate_proto::v1::{
     self, CheckFinding, CheckReport, ListChecksRequest, RunChecksEvent, RunChecksRequest,
     run_checks_event::Event,
 };
 use lineate_state::catalog::watches::{DefinedWatch, Watch};
-use lineate_types::{Name, NodeKind, NodeRef, TimestampUs};
+use lineate_types::{Name, NodeKind, NodeRef, Phrase, TimestampUs};
 use lineate_watch::{CheckResult, Distributions, Finding, Outputs, State, Store, views_read};
 
 pub use self::{
@@ -261,11 +263,18 @@ fn with_definition(result: v1::CheckResult, defined: &DefinedWatch) -> v1::Check
 
 fn message(result: CheckResult) -> v1::CheckResult {
     let CheckResult { project, check, checked_at, since, summary, findings, models, query } = result;
+    let summary = finding_message(summary);
+    let findings: Vec<CheckFinding> =
+        findings.into_iter().map(Finding::with_example).map(finding_message).collect();
+    // A result is recorded as text, and a new one must read like a recorded one.
+    let details = findings.iter().chain([&summary]).map(|finding| Phrase::from_stored(&finding.detail));
+    let actions: BTreeSet<_> = details.flat_map(|detail| detail.actions().to_vec()).collect();
     v1::CheckResult {
         project: project.to_string(),
         check,
-        summary: Some(finding_message(summary)),
-        findings: findings.into_iter().map(Finding::with_example).map(finding_message).collect(),
+        summary: Some(summary),
+        findings,
+        actions: lineate_proto::actions(&actions),
         models,
         query,
         checked_at_us: Some(checked_at.0),

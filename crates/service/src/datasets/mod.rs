@@ -489,9 +489,6 @@ fn message(app: &App, state: &DatasetState) -> Dataset {
     }
 }
 
-/// Part of the name of each check that counts skipped training sets.
-pub(crate) const NOT_COMPARED: &str = "not compared";
-
 /// Converts the result of verifying a training set to a message.
 pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
     let mut findings = Vec::new();
@@ -533,7 +530,7 @@ pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
         bytes: 0,
     });
     let skipped = found.skipped.as_ref().map(|reason| Check {
-        name: format!("training sets with columns {NOT_COMPARED}: {reason}"),
+        name: format!("training sets with columns not compared: {reason}"),
         count: 1,
         bytes: 0,
     });
@@ -550,6 +547,7 @@ pub(crate) fn report(found: lineate_training::VerifyReport) -> VerifyReport {
         .chain(unchanged)
         .chain(skipped)
         .collect(),
+        not_compared: u64::from(found.skipped.is_some()),
         findings,
         ..VerifyReport::default()
     }

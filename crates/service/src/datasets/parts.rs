@@ -202,7 +202,8 @@ pub async fn verify(
         let name = found.dataset.draft.files.iter().map(|file| Part(*file).name()).collect::<String>();
         let mut report = report(found);
         for finding in &mut report.findings {
-            let is_of_column = finding.subject.starts_with("column ");
+            // Only a column has a recorded hash.
+            let is_of_column = finding.expected.is_some();
             finding.subject =
                 if is_of_column { format!("{name}, {}", finding.subject) } else { name.clone() };
         }

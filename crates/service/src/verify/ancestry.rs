@@ -24,7 +24,6 @@ use lineate_proto::v1::{
 use lineate_state::meta::ModelState;
 use lineate_types::{ErrorKind, HasKind, Hash, Name, NodeRef, VersionedName};
 
-use super::NOT_COMPARED;
 use crate::{App, Result, blocking, datasets, lineage, messages};
 
 /// A node and everything it was made from.
@@ -57,43 +56,25 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
     };
     let mut checks = found.checks();
     let Ancestry { checkpoint, datasets, artifacts, mut findings, .. } = found;
+    let mut not_compared = 0;
     for (record, project, name) in datasets {
         let verified = lineate_training::verify(app.node(), Some(&project), &name, progress.clone()).await;
         let subject = format!("dataset:{project}/{name}");
         app.note_summary(&project, &subject);
+        if let Some(name) = verified.as_ref().err().and_then(reason_to_skip) {
+            add(&mut checks, vec![Check { name: name.to_owned(), count: 1, bytes: 0 }]);
+            not_compared += 1;
+            continue;
+        }
         match verified {
             Ok(found) => {
                 let report = datasets::report(found);
+                not_compared += report.not_compared;
                 add(&mut checks, report.checks);
                 findings.extend(report.findings.into_iter().map(|finding| {
                     let subject = format!("{subject}, {}", finding.subject);
                     needed(app, record, Finding { subject, ..finding })
                 }));
-            }
-            Err(lineate_training::Error::InParts(_)) => {
-                let name = format!("training sets in parts, {NOT_COMPARED} here");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
-            }
-            // What was erased was not damaged: `verify` of the whole store counts it, too.
-            Err(lineate_training::Error::HashesErased(_)) => {
-                let name = format!("training sets {NOT_COMPARED}, their hashes were erased");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
-            }
-            Err(lineate_training::Error::ValuesErased(_)) => {
-                let name = format!("training sets {NOT_COMPARED}, values in them were erased");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
-            }
-            Err(lineate_training::Error::RowsErased { .. }) => {
-                let name = format!("training sets {NOT_COMPARED}, rows in them were erased");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
-            }
-            Err(lineate_training::Error::WithoutRows(_)) => {
-                let name = format!("training sets {NOT_COMPARED}, their rows were removed");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
-            }
-            Err(lineate_training::Error::RowsRemoved { .. }) => {
-                let name = format!("training sets {NOT_COMPARED}, rows of their views were removed");
-                add(&mut checks, vec![Check { name, count: 1, bytes: 0 }]);
             }
             // Its on-demand features cannot be computed here. That says nothing about the training set.
             Err(error) if error.kind() == ErrorKind::Invalid && !app.has_sql() => return Err(error.into()),
@@ -110,7 +91,29 @@ pub(super) async fn node(app: &App, wanted: &NodeRef, progress: OnProgress) -> R
         findings.extend(faults);
     }
     let verified = findings.is_empty();
-    Ok(VerifyReport { verified, checks, findings, checkpoint: Some(checkpoint), ..VerifyReport::default() })
+    Ok(VerifyReport {
+        verified,
+        checks,
+        findings,
+        not_compared,
+        checkpoint: Some(checkpoint),
+        ..VerifyReport::default()
+    })
+}
+
+/// The name of the check that counts a training set, if the error only means that it cannot be compared.
+fn reason_to_skip(error: &lineate_training::Error) -> Option<&'static str> {
+    use lineate_training::Error;
+    Some(match error {
+        Error::InParts(_) => "training sets in parts, not compared here",
+        // What was erased was not damaged: `verify` of the whole store counts it, too.
+        Error::HashesErased(_) => "training sets not compared, their hashes were erased",
+        Error::ValuesErased(_) => "training sets not compared, values in them were erased",
+        Error::RowsErased { .. } => "training sets not compared, rows in them were erased",
+        Error::WithoutRows(_) => "training sets not compared, their rows were removed",
+        Error::RowsRemoved { .. } => "training sets not compared, rows of their views were removed",
+        _ => return None,
+    })
 }
 
 /// Hashes the records in the ancestry of a node, and proves that each is in the ledger. All proofs are against the same

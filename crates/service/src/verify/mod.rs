@@ -18,9 +18,6 @@ use crate::{
 };
 use head::Head;
 
-/// Part of the name of each check that counts skipped training sets.
-pub const NOT_COMPARED: &str = crate::datasets::NOT_COMPARED;
-
 /// Verifies a node or the whole store. Streams progress, then the report.
 pub fn run(app: &App, request: VerifyRequest) -> Result<Events<VerifyEvent>> {
     let VerifyRequest { node, head } = request;

@@ -16,9 +16,8 @@ use super::{
     names_column,
     served::{Served, ServedColumn},
 };
-use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking, parts::Parts};
+use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking, parts::Parts, result::FindingCode};
 
-const FIRST_TIME: &str = "above its limit for the first time";
 /// The most windows that are read to find the start of a failure. If none of them is within all limits, that is a failure, too.
 const MOST_WINDOWS: usize = 14;
 
@@ -95,7 +94,8 @@ impl Compared<'_> {
         findings.iter_mut().for_each(|finding| finding.window = Some(start));
 
         let (mut passed, mut caveats) = (format!("{} predictions from {start}", served.rows), Vec::new());
-        let above = findings.iter().filter(|finding| finding.detail.as_deref() == Some(FIRST_TIME)).count();
+        let above =
+            findings.iter().filter(|finding| finding.code == Some(FindingCode::FirstTimeAbove)).count();
         if above > 0 {
             passed += &format!("; columns above their limits for the first time: {above}");
         }
@@ -193,14 +193,18 @@ impl Earlier {
             Some(false) if self.is_failing => {
                 (State::Failed, "above its limit, and the windows before were not within all limits either")
             }
-            Some(false) => (State::Passed, FIRST_TIME),
+            Some(false) => (State::Passed, "above its limit for the first time"),
             None => (State::Unknown, "above its limit, and the window before has too few predictions"),
         };
         let statistic = match (aspect, worst.statistic) {
             (Aspect::Value, statistic) | (_, statistic @ "missing") => statistic.to_owned(),
             (_, statistic) => format!("{statistic} ({})", aspect.as_str()),
         };
-        Finding::new(name, state, detail).measured(&statistic, worst.value, Some(worst.limit))
+        let code = (state == State::Passed && worst.is_above()).then_some(FindingCode::FirstTimeAbove);
+        Finding {
+            code,
+            ..Finding::new(name, state, detail).measured(&statistic, worst.value, Some(worst.limit))
+        }
     }
 }
 

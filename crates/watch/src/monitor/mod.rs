@@ -40,14 +40,15 @@ use self::{
     skew::{SkewReport, TrainingJoin},
 };
 use crate::{
-    CheckResult, Finding, LogPosition, Present, Result, State, Store, blocking, models, parts::Parts,
+    CheckResult, Finding, LogPosition, Present, Result, State, Store, blocking, models,
+    parts::Parts,
+    result::{FindingCode, NO_VERSION},
 };
 
 /// How many columns a detail names.
 const NAMED: usize = 10;
 /// How many versions are tried for a period before the first promotion, beside the first one. Each costs a scan of the period.
 const TRIED_VERSIONS: usize = 16;
-const NO_VERSION: &str = "no version has the alias";
 const DAY_US: f64 = 86_400e6;
 
 /// A column in the training set and in a window of predictions. It has values of rows, so it is never recorded.
@@ -158,7 +159,7 @@ fn which_rows(set: &DatasetState, parts: Parts) -> Option<String> {
 pub(crate) fn discard_if_moved(meta: &Meta, monitor: &Monitor, result: &mut CheckResult) {
     let versions = meta.model_versions(&result.project, &monitor.model);
     let live = versions.iter().find(|model| model.aliases.contains(&monitor.alias)).map(models::title);
-    let found_none = result.summary.detail.as_deref().is_some_and(|detail| detail.starts_with(NO_VERSION));
+    let found_none = result.has(FindingCode::NoVersion);
     // A result that could not be computed names no version either.
     if result.models.first() == live.as_ref() || (result.models.is_empty() && !found_none) {
         return;

@@ -121,6 +121,7 @@ impl PartsVerdict {
     /// Adds the report of one part.
     fn add(&mut self, name: String, of_part: VerifyReport) {
         let report = &mut self.verdict.report;
+        report.not_compared += of_part.not_compared;
         for check in of_part.checks {
             match report.checks.iter_mut().find(|known| known.name == check.name) {
                 Some(known) => {
