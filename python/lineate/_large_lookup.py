@@ -31,7 +31,7 @@ class _JoinedFeatures(Features):
 
 def look_up(client: Client, request: Any, entities: Any, refusal: ResourceExhaustedError) -> Features:
     """Repeats a lookup in pieces if it was refused because of its size. Otherwise raises the refusal."""
-    if "too large" not in refusal.message:
+    if refusal._code != "too_large":
         raise refusal
     connection, content = client.connection, request.SerializeToString()
     retry = Retry(connection)

@@ -12,7 +12,7 @@ from ._change import Change
 from ._client import Client
 from ._connection import Connection, Retry
 from ._upload import Source, Uploaded
-from .errors import InternalError, LineateError, NotLeaderError, ResourceExhaustedError, UnavailableError
+from .errors import InternalError, LineateError, NotLeaderError, UnavailableError
 
 BUSY_S = 3600.0
 """How long a request waits for its turn."""
@@ -24,8 +24,7 @@ _LONGEST_PAUSE_S = 8.0
 
 def is_busy(error: LineateError) -> bool:
     """Whether a node has refused a request only because of other requests."""
-    is_passing_limit = isinstance(error, ResourceExhaustedError) and "retry later" in error.message
-    return is_passing_limit or error._retry_after_s is not None
+    return error._code == "busy" or error._retry_after_s is not None
 
 
 def _is_passing(error: LineateError) -> bool:

@@ -29,7 +29,7 @@ from typing import IO, Any
 
 from . import _fork
 from ._local import local_path
-from .errors import LineateError, NotFoundError, UnavailableError, UnsupportedError, closed, of_kind
+from .errors import LineateError, NotFoundError, UnavailableError, UnsupportedError, closed, from_document
 
 _IS_WINDOWS = sys.platform == "win32"
 _STOP_TIMEOUT_S = 30
@@ -44,8 +44,6 @@ _SOCKET_PATH_BYTES = 100
 """What every system allows for the path of a socket."""
 _PROBE_TIMEOUT_S = 1.0
 _MEANWHILE_S = 0.2
-_IN_USE = " is in use by "
-"""What the program says if another process has locked the store."""
 _LOCK_PATIENCE_S = 10.0
 """How long to wait for that process to say where it listens, or to end."""
 _LOCK_PAUSE_S = 0.1
@@ -154,7 +152,7 @@ class Server:
                 _owners[started] = self
                 return started
             except UnavailableError as error:
-                if _IN_USE not in error.message:
+                if error._code != "store_in_use":
                     raise
                 address = _address_in(self.directory)
                 if address and not _has_ended(address):
@@ -300,8 +298,7 @@ def _error(stderr: str) -> LineateError:
     """What the program said on standard error: a JSON document, after its log."""
     for line in reversed(stderr.splitlines()):
         try:
-            error = json.loads(line)["error"]
-            return of_kind(error["kind"], error["message"])
+            return from_document(json.loads(line)["error"])
         except (ValueError, KeyError, TypeError):
             continue
     return UnavailableError(f"the program `lineate` ended unexpectedly: {stderr.strip()[-2000:]}")

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from . import _wire
+from ._actions import with_actions
 
 if TYPE_CHECKING:
     from .checks import CheckReport
@@ -46,6 +47,11 @@ class LineateError(Exception):
         self._remedy = remedy
         self._retry_after_s = retry_after_s
         self._is_lost_connection = False
+
+    @property
+    def _code(self) -> str | None:
+        """What exactly is wrong. `docs/reference/errors.md` lists the codes."""
+        return self.details.get("code")
 
     def _add(self, advice: str) -> None:
         """Adds what else to do."""
@@ -302,17 +308,11 @@ _REFINED: dict[str, type[LineateError]] = {
 }
 """Classes of their own, by the code of an error."""
 
-_INTERRUPTED = re.compile(
-    r"the upload was interrupted|the request ended before its last piece"
-    r"|the push was interrupted: h2 protocol error"
-)
-"""Servers call a stream of requests invalid if its connection broke, although it can be sent again."""
 _LOST = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}
 # How gRPC reports some broken connections. An error of the server has details.
 _LOST |= {grpc.StatusCode.UNKNOWN, grpc.StatusCode.INTERNAL}
 _OTHERS: dict[grpc.StatusCode, type[LineateError]] = {
     grpc.StatusCode.RESOURCE_EXHAUSTED: ResourceExhaustedError,
-    grpc.StatusCode.OUT_OF_RANGE: ResourceExhaustedError,
     grpc.StatusCode.UNAUTHENTICATED: UnauthenticatedError,
     grpc.StatusCode.PERMISSION_DENIED: PermissionDeniedError,
     grpc.StatusCode.INVALID_ARGUMENT: InvalidError,
@@ -389,9 +389,13 @@ def _with_argument(advice: re.Match[str]) -> str:
     return f"{advice[0]} (in Python, `{argument}`)"
 
 
-def of_kind(kind: str, message: str) -> LineateError:
-    """An error of this kind, as the program reports it."""
-    return _CLASSES.get(kind, InternalError)(in_python(message))
+def from_document(error: Mapping[str, Any]) -> LineateError:
+    """An error as the program prints it with `--format json`."""
+    details = {name: str(value) for name, value in error["details"].items()}
+    actions = error.get("actions", ())
+    return _from_detail(
+        _wire.ErrorDetail(kind=error["kind"], message=error["message"], details=details, actions=actions)
+    )
 
 
 def from_rpc(error: grpc.RpcError, method: str) -> LineateError:
@@ -399,7 +403,8 @@ def from_rpc(error: grpc.RpcError, method: str) -> LineateError:
     call: Any = error
     for header, value in call.trailing_metadata() or ():
         if header == _HEADER and isinstance(value, bytes) and (found := from_status(value)):
-            found._is_lost_connection = bool(_INTERRUPTED.match(found.message))
+            # Servers call a stream of requests invalid if its connection broke, although it can be sent again.
+            found._is_lost_connection = found._code == "interrupted"
             return found
     code, text = call.code(), call.details() or "no reason was given"
     if code in _LOST:
@@ -408,8 +413,10 @@ def from_rpc(error: grpc.RpcError, method: str) -> LineateError:
         return timed_out(method)
     if code == grpc.StatusCode.UNIMPLEMENTED:
         return InvalidError(f"the server does not know `{method}`; check that it is a server of Lineate")
-    if "larger than max" in text or "too large" in text:
-        return ResourceExhaustedError(f"the request or its answer is too large; split it ({text})")
+    # Servers send this status for a message beyond their limit. For its own limit, gRPC has only its words.
+    if code == grpc.StatusCode.OUT_OF_RANGE or "larger than max" in text:
+        message = f"the request or its answer is too large; split it ({text})"
+        return ResourceExhaustedError(message, details={"code": "too_large"})
     return _OTHERS.get(code, InternalError)(text)
 
 
@@ -424,6 +431,6 @@ def from_status(status: bytes) -> LineateError | None:
 def _from_detail(detail: Any) -> LineateError:
     retry_after_s = detail.retry_after_us / 1e6 if detail.HasField("retry_after_us") else None
     kind, details = _CLASSES.get(detail.kind, InternalError), dict(detail.details)
-    message = in_python(detail.message)
+    message = with_actions(detail.message, detail.actions)
     kind = _REFINED.get(details.get("code", ""), kind)
     return kind(message, details=details, remedy=detail.remedy, retry_after_s=retry_after_s)

@@ -28,7 +28,7 @@ _PATH, _COMMAND = 1, 2
 """What a descriptor has."""
 _STATEMENT = "type.googleapis.com/arrow.flight.protocol.sql.CommandStatementQuery"
 _WIDE_QUOTIENTS = "/*+ wide */"
-"""The comment that gives the quotients of a statement 256 bits. An error names it if that could help."""
+"""The comment that gives the quotients of a statement 256 bits."""
 
 _WARNINGS = b"lineate.warnings"
 """The key in the metadata of the columns that are announced for a query. Each line of its value is a warning."""
@@ -124,7 +124,7 @@ class Query(Stream):
         try:
             return super().to_arrow(columns=columns)
         except InvalidError as error:
-            if _WIDE_QUOTIENTS not in str(error):
+            if error._code != "needs_wide_quotients":
                 raise
         return Stream.to_arrow(type(self)(self._client, f"{self._statement}\n{_WIDE_QUOTIENTS}"), columns=columns)
 

@@ -7,7 +7,6 @@ from datetime import UTC, datetime, timedelta
 import lineate
 import pandas as pd
 import pytest
-from lineate.errors import in_python
 from program import Lineate
 
 DAY = datetime(2017, 1, 1, 9, 30, tzinfo=UTC)
@@ -165,18 +164,3 @@ def test_a_file_is_not_opened_as_a_store(tmp_path):
     (tmp_path / "sales.csv").write_text("id\n1\n")
     with pytest.raises(lineate.UnavailableError, match=r"is a file.*`store.ingest` loads.*Python's own `open`"):
         lineate.open(tmp_path / "sales.csv")
-
-
-@pytest.mark.parametrize(
-    ("command", "call"),
-    [
-        ("`lineate refresh --outdated`", "`store.refresh_outdated()`"),
-        ("`lineate withdraw load:l2`", '`store.withdraw("load:l2")`'),
-        ("`lineate fill shop/sales --values FILE`", '`store.fill("shop/sales", values=...)`'),
-        ("`lineate ingest --replace LOAD`", "`store.ingest(..., replace=LOAD)`"),
-        ("write it again with `--replace`", "write it again with `replace`"),
-        ("with `--at` for a past time", "with `at` for a past time"),
-    ],
-)
-def test_advice_for_the_command_line_becomes_python(command, call):
-    assert in_python(command) == call

@@ -9,7 +9,6 @@ import numpy as np
 import pandas as pd
 import pytest
 import yaml
-from lineate.errors import in_python
 from program import ROOT, Lineate, environment
 
 USER = lineate.Entity("user", {"user_id": "int64"})
@@ -113,11 +112,8 @@ def test_advice_in_yaml_is_also_given_in_python(shared):
         (stats(lineate.Count(over="1d"), lineate.View("taps", USER, {"hit": "bool"})), '`identity="row"`'),
         (lineate.Service("twice", [events, events]), "with `as` (in Python, `use(alias=...)`)"),
     ]:
-        with pytest.raises(lineate.InvalidError, match=re.escape(advice)) as refused:
+        with pytest.raises(lineate.InvalidError, match=re.escape(advice)):
             shared.plan(definition)
-        assert in_python(refused.value.message) == refused.value.message
-    for of_user in ("found `over: [7d]`", "there is no column `as`", "the value is `note: a, b`"):
-        assert in_python(of_user) == of_user
 
 
 def test_numbers_and_empty_lists_stand_for_text_where_the_server_takes_them(shared):

@@ -21,7 +21,7 @@ from lineate._connection import Access, Connection, Retry
 from lineate._push import Push
 from lineate._silence import KEEP_ALIVE
 from lineate.definitions import duration_s
-from lineate.errors import _from_detail, lost_connection
+from lineate.errors import _from_detail, from_document, lost_connection
 
 START = pd.Timestamp("2024-01-01", tz="UTC")
 VIEW = lineate.View("v", lineate.Entity("user", {"k": "int64"}), {"x": "int64"})
@@ -224,6 +224,15 @@ def test_an_error_says_by_a_code_what_exactly_is_wrong(shared):
 def test_a_code_of_a_later_release_keeps_the_class_of_its_kind():
     newer = _wire.ErrorDetail(kind="invalid", message="wrong", details={"code": "of_a_later_release"})
     assert type(_from_detail(newer)) is lineate.InvalidError
+
+
+def test_only_the_actions_of_an_error_are_shown_in_python():
+    action = {"name": "resume_source", "arguments": {"view": "sales"}, "text": "`lineate source resume sales`"}
+    message = "the value is `--cascade`; run `lineate source resume sales`"
+    printed = {"kind": "unavailable", "message": message, "details": {"retry_after_us": 5}, "actions": [action]}
+    error = from_document(printed)
+    assert type(error) is lineate.UnavailableError
+    assert error.message == 'the value is `--cascade`; run `store.resume_source("sales")`'
 
 
 def test_lookups_go_to_the_leader_once_it_is_known(monkeypatch):

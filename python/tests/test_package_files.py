@@ -10,7 +10,6 @@ from datetime import UTC, datetime
 import lineate
 import pytest
 from lineate._paths import sources_of
-from lineate.errors import in_python
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -107,8 +106,6 @@ def test_each_sheet_of_a_workbook_is_loaded_once(opened, tmp_path):
 
 
 def test_advice_names_what_python_takes(tmp_path):
-    for text in ("NA", ""):
-        assert in_python(f"say `--null-text '{text}'`") == f'say `files=FileOptions(nulls=["{text}"])`'
     write(tmp_path, "rates.csv", "date,rate\n2024-01-01,1.5\n2024-01-02,2.5\n")
     with pytest.raises(lineate.InvalidError, match="`no_key=True`"):
         lineate.infer(tmp_path / "rates.csv", "rates")

@@ -39,8 +39,11 @@ services:
 """
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 DAY = datetime.timedelta(days=1)
-BUSY = "too many loads, joins or verifications (limit 8); retry later"
 THING = lineate.Entity("thing", {"id": "int64"})
+
+
+def refusal(code="busy"):
+    return lineate.ResourceExhaustedError("a limit was reached", details={"code": code} if code else {})
 
 
 def things(store, rows=20, **settings):
@@ -296,13 +299,13 @@ def now(monkeypatch):
 
 
 def test_a_request_goes_to_other_nodes_and_its_waiting_ends(now):
-    asked, busy = [], BUSY
+    asked, code = [], "busy"
 
     def attempt(node, is_free=lambda: False):
         asked.append(node)
         if node == 2 and is_free():
             return "done"
-        raise lineate.ResourceExhaustedError(busy) if node else lost_connection("refused")
+        raise refusal(code) if node else lost_connection("refused")
 
     assert _patience.patiently(lambda node: attempt(node, lambda: now[0] > 1000), [1, 0, 2]) == "done"
     assert asked[:6] == [1, 0, 2] * 2
@@ -311,7 +314,7 @@ def test_a_request_goes_to_other_nodes_and_its_waiting_ends(now):
         with pytest.raises(kind, match="was repeated for"):
             _patience.patiently(attempt, nodes)
         assert waited_s <= now[0] < waited_s + 10
-    busy, now[0] = "the disk is full", 0.0
+    code, now[0] = None, 0.0
     with pytest.raises(lineate.ResourceExhaustedError):
         _patience.patiently(attempt, [1])
     assert now == [0.0]
@@ -327,10 +330,10 @@ def test_an_ordinary_request_is_repeated_only_while_the_server_is_busy(now):
         with pytest.raises(type(error)):
             _patience.when_not_busy(functools.partial(attempt, error, 1))
     assert now == [0.0]
-    assert _patience.when_not_busy(lambda: attempt(lineate.ResourceExhaustedError(BUSY), 1000)) == "done"
+    assert _patience.when_not_busy(lambda: attempt(refusal(), 1000)) == "done"
     now[0] = 0.0
     with pytest.raises(lineate.ResourceExhaustedError, match="was repeated for"):
-        _patience.when_not_busy(lambda: attempt(lineate.ResourceExhaustedError(BUSY), 10_000))
+        _patience.when_not_busy(lambda: attempt(refusal(), 10_000))
     assert 3600 <= now[0] < 3610
 
 

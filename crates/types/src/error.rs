@@ -109,11 +109,13 @@ pub enum ErrorCode {
     Gate,
     /// Another process has opened the store.
     StoreInUse,
+    /// Files cannot be compared with a view, because it has events or derives its times. They can only be loaded whole.
+    NotComparable,
 }
 
 impl ErrorCode {
     /// Every code, for tables and tests.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::MissingColumn,
         Self::MissingKey,
         Self::MissingRequestData,
@@ -129,6 +131,7 @@ impl ErrorCode {
         Self::NeedsWideQuotients,
         Self::Gate,
         Self::StoreInUse,
+        Self::NotComparable,
     ];
 
     /// The stable name in the details of errors.
@@ -149,6 +152,7 @@ impl ErrorCode {
             Self::NeedsWideQuotients => "needs_wide_quotients",
             Self::Gate => "gate",
             Self::StoreInUse => "store_in_use",
+            Self::NotComparable => "not_comparable",
         }
     }
 

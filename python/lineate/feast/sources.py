@@ -61,8 +61,6 @@ _MOST_FILES = 4000
 """Of one comparison. The server takes 4,096."""
 _MARK = ", from Feast"
 """Ends the names of the loads whose rows go when the source loses them."""
-_NOT_COMPARABLE = "uploaded files cannot be compared with it"
-"""In the server's error for a view of which a version in use has ids or derives its times."""
 _LATE_US = 60_000_000
 """Younger rows are pushed without looking for a deletion, so that streams need no query."""
 _BELOW = tuple("/[!_.]*" * depth for depth in range(1, 5))
@@ -323,7 +321,7 @@ def _load(store: Store, files: _Files, view: View, end: datetime | None, *, plan
     try:
         return _send(store, view, files.name, request, list(_uploads(files.parts, view, end)))
     except InvalidError as error:
-        if _NOT_COMPARABLE not in str(error):
+        if error._code != "not_comparable":
             raise
     # Nothing shows that the view equals its files.
     return 1 if plan else _load_whole(store, files, view, end)

@@ -57,7 +57,8 @@ use lineate_state::{
     meta::Meta,
 };
 use lineate_types::{
-    BucketRange, ClockCorrections, HistoryId, MatchMode, TimestampUs, ViewDefinition, Withdrawals,
+    Action, BucketRange, ClockCorrections, HistoryId, MatchMode, Problem, TimestampUs, ViewDefinition,
+    Withdrawals, phrase,
 };
 
 pub(crate) use self::events::event_origins;
@@ -337,11 +338,12 @@ impl Reader {
             take(&rows.map_err(|error| self.explain(error))?)
         })?;
         if would_leak.get() {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "{to} cannot be filled from {from}: a push or a source has written rows to it that may correct the missing ones, and \
-                 that would reach earlier labels; withdraw what was written since `apply` (`lineate withdraw`), fill it, and then \
-                 write those rows again"
-            )));
+                 that would reach earlier labels; withdraw what was written since `apply` ({withdraw}), fill it, and then \
+                 write those rows again";
+                withdraw = Action::command_withdraw()
+            )).into());
         }
         if let Some(early) = &early {
             let time_of_repeat = |key: KeyRef<'_>, rank: &Rank| {

@@ -33,7 +33,10 @@ use lineate_state::{
     Refusal,
     command::{Command, LoadKind},
 };
-use lineate_types::{EventIdentity, Hash, Past, Requester, SessionPosition, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, EventIdentity, Hash, Past, Problem, Requester, SessionPosition, TimestampUs, ViewDefinition,
+    phrase,
+};
 
 pub(crate) use self::totals::warning_of_loaded_totals;
 pub(crate) use self::{all_loads::replace_all, plan::plan, values::ValueFill};
@@ -259,9 +262,10 @@ impl Loading<'_> {
     ) -> Result<(Vec<&'s Source>, BTreeSet<Hash>)> {
         let (view, identities) = (&receiver.view, sources.files.iter().map(|source| source.identity));
         if self.request.again && view.identity == Some(EventIdentity::Row) {
-            let refusal = Error::Invalid(format!(
-                "{view} has `identity: row`, so the events of a file that is loaded again would count twice; leave out `--again`"
-            ));
+            let refusal = Error::from(Problem::invalid(phrase!(
+                "{view} has `identity: row`, so the events of a file that is loaded again would count twice; leave out {again}";
+                again = Action::option_again()
+            )));
             return Err(EarlierVersion::explain(receiver.earlier.as_ref(), refusal));
         }
         if self.request.again {

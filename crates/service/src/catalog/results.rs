@@ -1,7 +1,7 @@
 //! Keeps callers from changing the view `check_results`. Their rows would not count, but queries would show them.
 
 use lineate_state::catalog::{authored::Definitions, watches::RESULTS};
-use lineate_types::{Name, ViewId};
+use lineate_types::{Action, ErrorKind, Name, Problem, ViewId, phrase};
 
 use crate::{App, Error, Result};
 
@@ -14,9 +14,10 @@ pub(crate) fn check_write(app: &App, project: Option<&Name>, view: &Name) -> Res
     let project = catalog.project(project)?;
     let versions = catalog.view_versions(&project, view);
     match versions.iter().any(|version| is_protected(app, &project, view, &version.entity)) {
-        true => Err(Error::Forbidden(format!(
-            "only the store writes to `{RESULTS}`; run `lineate check` for new results, or write to a view of your own"
-        ))),
+        true => Err(Problem::new(ErrorKind::PermissionDenied, phrase!(
+            "only the store writes to `{RESULTS}`; run {check} for new results, or write to a view of your own";
+            check = Action::command_check()
+        )).into()),
         false => Ok(()),
     }
 }

@@ -10,10 +10,10 @@ use lineate_state::{
         watches::{Gate, Watch},
     },
 };
-use lineate_types::{AccessRole, HasKind, Name, Principal, VersionedName, ViewDefinition};
+use lineate_types::{AccessRole, HasKind, Name, Principal, Problem, VersionedName, ViewDefinition};
 use lineate_watch::{Store, gate::lacks_of, plan_without_tables, query_warnings};
 
-use crate::{App, Error, Result, blocking};
+use crate::{App, Result, blocking};
 
 const WITHOUT_GRANTS: &str = "this store has no grants, so every caller may change its gate, and only a caller with a certificate can be \
                               an approver; see `lineate access grant`";
@@ -22,7 +22,7 @@ const WITHOUT_GRANTS: &str = "this store has no grants, so every caller may chan
 pub(super) async fn check(app: &App, file: &Definitions) -> Result<()> {
     for (what, name, statement) in queries(file) {
         let planned = plan_without_tables(&store(app).await?, &file.project, statement).await;
-        planned.map_err(|error| Error::Invalid(format!("{what} `{name}`: {error}")))?;
+        planned.map_err(|error| Problem::invalid(error.phrase()).within(&format!("{what} `{name}`")))?;
     }
     Ok(())
 }

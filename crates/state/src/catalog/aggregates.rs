@@ -1,8 +1,8 @@
 //! Resolves what is written about events: their identity, and the features of an aggregate.
 
 use lineate_types::{
-    Aggregate, AggregateFunction, BucketValue, DataType, DurationUs, EventExpression, EventIdentity, Feature,
-    Name, ViewDefinition, WindowBounds, Zone, limits,
+    Action, Aggregate, AggregateFunction, BucketValue, DataType, DurationUs, EventExpression, EventIdentity,
+    Feature, Name, Phrase, Problem, ViewDefinition, WindowBounds, Zone, limits, phrase,
 };
 
 use super::{
@@ -81,7 +81,7 @@ pub(super) fn features(
     zone: Option<Zone>,
     check: &CheckExpression<'_>,
 ) -> Result<Vec<(Feature, Aggregate)>, Error> {
-    let resolve = || -> Result<_, String> {
+    let resolve = || -> Result<_, Phrase> {
         let (function, text) = function(authored)?;
         let is_all = authored.count.is_some() && text.trim() == ALL_EVENTS;
         let value = (!is_all).then(|| expression(text, events, check)).transpose()?;
@@ -118,11 +118,11 @@ pub(super) fn features(
         }
         Ok(features)
     };
-    resolve().map_err(|why| Error::Invalid(format!("aggregate `{}`: {why}", authored.name)))
+    resolve().map_err(|why| Problem::invalid(why).within(&format!("aggregate `{}`", authored.name)).into())
 }
 
 /// Returns the only function of an aggregate, and its argument.
-fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str), String> {
+fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str), Phrase> {
     use AggregateFunction::{
         Avg, Count, Distinct, Histogram, LastK, Max, Min, Mode, Percentile, Sum, TopK, Variance,
     };
@@ -145,7 +145,7 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
     let (function, text) = match (given.next(), given.next()) {
         (Some(only), None) => only,
         (Some((one, _)), Some((other, _))) => {
-            return Err(format!(
+            return Err(phrase!(
                 "it has `{}` and `{}`; make one aggregate of each",
                 one.as_str(),
                 other.as_str()
@@ -153,16 +153,20 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
         }
         (None, _) => {
             let names = all.map(|(function, _)| function.as_str()).join(", ");
-            return Err(format!(
+            return Err(phrase!(
                 "it has no function; write `sum: amount` or `count: \"*\"`, for example (there are {names})"
             ));
         }
     };
     match (function, at, function.k(), k) {
-        (Percentile { .. }, None, ..) => Err("say which percentile it is, such as `at: 0.95`".into()),
-        (_, _, Some(_), None) => Err("say how many values it has, such as `k: 3`".into()),
+        (Percentile { .. }, None, ..) => {
+            Err(phrase!("say which percentile it is, such as {at}"; at = Action::define("at", "0.95")))
+        }
+        (_, _, Some(_), None) => {
+            Err(phrase!("say how many values it has, such as {k}"; k = Action::define("k", 3)))
+        }
         (_, None, Some(k), _) if !(1..=limits::LAST_VALUES).contains(&k) => {
-            Err(format!("`k` is {k}, but must be from 1 to {}", limits::LAST_VALUES))
+            Err(phrase!("`k` is {k}, but must be from 1 to {}", limits::LAST_VALUES))
         }
         (Percentile { .. }, _, _, None) | (_, None, Some(_), _) | (_, None, _, None) => {
             Ok((with_options(function, authored)?, text))
@@ -178,7 +182,7 @@ fn function(authored: &authored::Aggregate) -> Result<(AggregateFunction, &str),
 fn with_options(
     function: AggregateFunction,
     authored: &authored::Aggregate,
-) -> Result<AggregateFunction, String> {
+) -> Result<AggregateFunction, Phrase> {
     use AggregateFunction::{Count, DecayedCount, DecayedSum, LastK, LastUnique, Sum};
     let function = match (function, authored.unique) {
         (_, false) => function,
@@ -192,7 +196,10 @@ fn with_options(
     let Some(text) = &authored.half_life else { return Ok(function) };
     let half_life: DurationUs = text.parse().map_err(|cause| format!("half_life: {cause}"))?;
     match function {
-        Sum | Count if half_life.0 == 0 => Err("half_life: it is zero; write `half_life: 14d`, for example".into()),
+        Sum | Count if half_life.0 == 0 => Err(phrase!(
+            "half_life: it is zero; write {half_life}, for example";
+            half_life = Action::define("half_life", "14d")
+        )),
         Sum => Ok(DecayedSum { half_life }),
         Count => Ok(DecayedCount { half_life }),
         _ => Err("`half_life` is only for `sum` and `count`; remove it. For a decayed mean, divide the two in an on-demand feature"
@@ -200,7 +207,7 @@ fn with_options(
     }
 }
 
-fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<DataType, String> {
+fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<DataType, Phrase> {
     let EventExpression { text, data_type, .. } = value;
     function.result_type(data_type).ok_or_else(|| {
         let name = function.as_str();
@@ -211,26 +218,28 @@ fn result_type(function: AggregateFunction, value: &EventExpression) -> Result<D
         let is_single = AggregateFunction::Distinct.result_type(data_type).is_some();
         let instead = match data_type {
             _ if counts_values && is_single => {
-                format!("it takes text, integers, decimals and booleans, so write `{name}: CAST({text} AS VARCHAR)`")
+                phrase!("it takes text, integers, decimals and booleans, so write `{name}: CAST({text} AS VARCHAR)`")
             }
             DataType::UInt64 => {
-                format!("write `{name}: CAST({text} AS DOUBLE)`, or `AS BIGINT` if the values are below 2^63")
+                phrase!("write `{name}: CAST({text} AS DOUBLE)`, or `AS BIGINT` if the values are below 2^63")
             }
-            DataType::Duration => format!("for microseconds, write `{name}: CAST({text} AS BIGINT)`"),
+            DataType::Duration => phrase!("for microseconds, write `{name}: CAST({text} AS BIGINT)`"),
             DataType::String | DataType::Json => {
-                format!("`count`, `distinct` and `last_k` take it, and for numbers, write `{name}: CAST({text} AS DOUBLE)`")
+                phrase!("`count`, `distinct` and `last_k` take it, and for numbers, write `{name}: CAST({text} AS DOUBLE)`")
             }
             DataType::Bool if name == "avg" => {
-                format!("for the share of true values, write `avg: CAST({text} AS INT)`")
+                phrase!("for the share of true values, write `avg: CAST({text} AS INT)`")
             }
-            DataType::Bool => format!("to count where it is true, write `count: \"*\", where: {text}`"),
+            DataType::Bool => {
+                phrase!("to count where it is true, write {count}"; count = Action::count_where(text))
+            }
             DataType::List(_) | DataType::Map(_) | DataType::Struct(_) | DataType::Vector { .. } => {
-                "write an expression that returns a single value".to_owned()
+                "write an expression that returns a single value".into()
             }
-            _ => "`count`, `distinct` and `last_k` take it".to_owned(),
+            _ => "`count`, `distinct` and `last_k` take it".into(),
         };
         let how = if function.half_life().is_some() { " with `half_life`" } else { "" };
-        format!("`{name}`{how} does not take `{text}`, which has type {data_type}; {instead}")
+        phrase!("`{name}`{how} does not take `{text}`, which has type {data_type}; {instead}"; instead = instead)
     })
 }
 
@@ -253,7 +262,7 @@ fn grouping(
     windows: &[Window],
     events: &ViewDefinition,
     check: &CheckExpression<'_>,
-) -> Result<EventExpression, String> {
+) -> Result<EventExpression, Phrase> {
     if function.half_life().is_some() {
         return Err("`by` does not work with `half_life`; remove one of them".into());
     }
@@ -267,13 +276,15 @@ fn grouping(
     if AggregateFunction::Mode.result_type(&by.data_type).is_none() {
         let instead = match by.data_type {
             DataType::Timestamp => {
-                format!("for a group for each day in UTC, write `by: CAST(date({text}) AS VARCHAR)`")
+                let by = Action::define("by", format!("CAST(date({text}) AS VARCHAR)"));
+                phrase!("for a group for each day in UTC, write {by}"; by = by)
             }
-            _ => format!("write `by: CAST({text} AS VARCHAR)`"),
+            _ => phrase!("write {by}"; by = Action::define("by", format!("CAST({text} AS VARCHAR)"))),
         };
-        return Err(format!(
+        return Err(phrase!(
             "by: `{text}` has type {}, and not text, integers, decimals or booleans; {instead}",
-            by.data_type
+            by.data_type;
+            instead = instead
         ));
     }
     Ok(by)
@@ -320,13 +331,17 @@ fn instead_of_lag(why: &str, events: &ViewDefinition) -> Option<String> {
 }
 
 /// Returns each window with each offset.
-fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Result<Vec<Window>, String> {
+fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Result<Vec<Window>, Phrase> {
     if authored.over.is_empty() {
-        return Err("it has no window; write `over: [1h, 30d]` or `over: [all]`, for example".into());
+        return Err(phrase!(
+            "it has no window; write {some} or {all}, for example";
+            some = Action::define("over", "[1h, 30d]"),
+            all = Action::define("over", "[all]")
+        ));
     }
     let mut windows = Vec::new();
     for written in &authored.over {
-        let length = window_length(written, function).map_err(|why| format!("over: {why}"))?;
+        let length = window_length(written, function).map_err(|why| phrase!("over: {why}"; why = why))?;
         let plain = || Window { suffix: written.clone(), length, offset: None };
         if authored.offset.is_empty() {
             windows.push(plain());
@@ -334,7 +349,7 @@ fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Resul
         for text in &authored.offset {
             let offset: DurationUs = text.parse().map_err(|cause| format!("offset: {cause}"))?;
             if length.is_some_and(|length| length.0.checked_add(offset.0).is_none()) {
-                return Err(format!(
+                return Err(phrase!(
                     "offset: {text} and a window of {written} are longer than 64 bits of microseconds; shorten them"
                 ));
             }
@@ -348,13 +363,16 @@ fn windows(authored: &authored::Aggregate, function: AggregateFunction) -> Resul
 }
 
 /// Returns a step that all windows are multiples of.
-fn step(text: &str, windows: &[Window]) -> Result<DurationUs, String> {
+fn step(text: &str, windows: &[Window]) -> Result<DurationUs, Phrase> {
     let step: DurationUs = text.parse().map_err(|cause| format!("step: {cause}"))?;
     if step.0 <= 0 {
-        return Err("step: it is zero; write `step: 1d`, for example, or leave it out".into());
+        return Err(phrase!(
+            "step: it is zero; write {step}, for example, or leave it out";
+            step = Action::define("step", "1d")
+        ));
     }
     match windows.iter().filter_map(|window| window.length).find(|length| length.0 % step.0 != 0) {
-        Some(length) => Err(format!(
+        Some(length) => Err(phrase!(
             "step: a window of {length} is not a multiple of {step}; change one of them, or give this window an aggregate of its own"
         )),
         None => Ok(step),
@@ -392,7 +410,7 @@ fn keeps_nulls(authored: &authored::Aggregate, function: AggregateFunction) -> R
 }
 
 /// Returns the length of a window that a function can have. `None` if it has no start.
-fn window_length(text: &str, function: AggregateFunction) -> Result<Option<DurationUs>, String> {
+fn window_length(text: &str, function: AggregateFunction) -> Result<Option<DurationUs>, Phrase> {
     let length = match text.eq_ignore_ascii_case(LIFETIME) {
         true => None,
         false => Some(text.parse::<DurationUs>().map_err(|cause| cause.to_string())?),
@@ -400,13 +418,13 @@ fn window_length(text: &str, function: AggregateFunction) -> Result<Option<Durat
     let longest =
         function.half_life().map(|half_life| half_life.0.saturating_mul(AggregateFunction::HALF_LIVES));
     match (length, longest) {
-        (Some(DurationUs(0)), _) => Err(format!("a window of {text} never has an event")),
-        (_, Some(longest)) if length.is_none_or(|length| length.0 > longest) => Err(format!(
-            "{text} is more than {} half-lives; write at most `over: [{}]`. Older events weigh next to nothing",
-            AggregateFunction::HALF_LIVES,
-            DurationUs(longest)
+        (Some(DurationUs(0)), _) => Err(phrase!("a window of {text} never has an event")),
+        (_, Some(longest)) if length.is_none_or(|length| length.0 > longest) => Err(phrase!(
+            "{text} is more than {} half-lives; write at most {over}. Older events weigh next to nothing",
+            AggregateFunction::HALF_LIVES;
+            over = Action::define("over", format!("[{}]", DurationUs(longest)))
         )),
-        (None, _) if !function.takes_lifetime() => Err(format!(
+        (None, _) if !function.takes_lifetime() => Err(phrase!(
             "`{}` cannot be over `all`, since its memory would grow without end; give it a length, such as `365d`. `all` is \
              for `count`, `sum`, `avg`, `variance`, `min`, `max` and `last_k`",
             function.as_str()

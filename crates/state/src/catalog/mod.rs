@@ -29,8 +29,8 @@ use std::{
 };
 
 use lineate_types::{
-    EntityDefinition, EventIdentity, HistoryId, Name, ServiceDefinition, TimestampUs, VersionedName,
-    ViewDefinition, ViewId,
+    Action, EntityDefinition, EventIdentity, HistoryId, Name, Problem, ServiceDefinition, TimestampUs,
+    VersionedName, ViewDefinition, ViewId, phrase,
 };
 
 use crate::Error;
@@ -269,10 +269,10 @@ impl Catalog {
     /// The store computes it.
     pub fn check_writable(&self, view: &ViewDefinition) -> Result<(), Error> {
         if view.derived().is_some() {
-            return Err(Error::Invalid(format!(
-                "the rows of {view} are the result of its query; write to the views that it reads, then run `lineate refresh {}`",
-                view.name
-            )));
+            return Err(Problem::invalid(phrase!(
+                "the rows of {view} are the result of its query; write to the views that it reads, then run {refresh}";
+                refresh = Action::refresh(&view.name)
+            )).into());
         }
         match view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events)) {
             Some(events) => Err(Error::Invalid(format!(
@@ -289,11 +289,12 @@ impl Catalog {
     /// Its features are aggregates.
     pub fn check_has_rows(&self, view: &ViewDefinition) -> Result<(), Error> {
         match view.aggregates().and_then(|aggregates| self.view_by_id(aggregates.events)) {
-            Some(events) => Err(Error::Invalid(format!(
+            Some(events) => Err(Problem::invalid(phrase!(
                 "{view} has no rows, since aggregates are computed for a key and a time; read them through a service \
-                 (`lineate get`, a training set, or `training_set` in SQL), or read the events in `{}`",
-                events.name
-            ))),
+                 ({get}, a training set, or `training_set` in SQL), or read the events in `{}`",
+                events.name;
+                get = Action::command_get()
+            )).into()),
             None => Ok(()),
         }
     }
@@ -314,10 +315,11 @@ impl Catalog {
         self.check_writable(to)?;
         let held = from.and_then(|from| self.view(project, from).ok());
         if let Some(original) = watches::holds_rows_of(to) {
-            return Err(Error::Invalid(format!(
-                "only rules write to {to}; `lineate fill {original} --from {}` releases the rows of all its versions",
-                to.name
-            )));
+            return Err(Problem::invalid(phrase!(
+                "only rules write to {to}; {fill} releases the rows of all its versions";
+                fill = Action::fill_from(original, &to.name)
+            ))
+            .into());
         }
         if let Some(held) = held.filter(|held| watches::holds_rows_of(held) == Some(to.name.as_str())) {
             if self.view_versions(project, &to.name).pop().is_some_and(|newest| newest.id != to.id) {
@@ -336,10 +338,11 @@ impl Catalog {
         }
         let Some(from) = from else {
             return match self.sources_of(to) {
-                sources if sources.is_empty() => Err(Error::Invalid(format!(
-                    "{to} cannot be filled: no earlier version has the same keys and rows that it lacks; `--from VIEW` \
-                     takes those of another view"
-                ))),
+                sources if sources.is_empty() => Err(Problem::invalid(phrase!(
+                    "{to} cannot be filled: no earlier version has the same keys and rows that it lacks; {option} \
+                     takes those of another view";
+                    option = Action::option_from()
+                )).into()),
                 mut sources => {
                     check_events(sources[0], to)?;
                     sources.retain(|from| check_events(from, to).is_ok());
@@ -517,9 +520,11 @@ pub(crate) fn check_events(from: &ViewDefinition, to: &ViewDefinition) -> Result
         && to.created_time.is_some()
         && to.known_after().is_none()
     {
-        return Err(Error::Invalid(format!(
-            "{to} has events of revision 1; run `lineate apply --upgrade` first"
-        )));
+        return Err(Problem::invalid(phrase!(
+            "{to} has events of revision 1; run {upgrade} first";
+            upgrade = Action::apply_upgrade()
+        ))
+        .into());
     }
     Ok(())
 }

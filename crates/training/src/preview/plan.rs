@@ -11,7 +11,9 @@ use lineate_node::{
     sql::QueryInput,
 };
 use lineate_state::catalog::{Catalog, Revising, authored};
-use lineate_types::{DataType, HistoryId, Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{
+    Action, DataType, HistoryId, Name, Phrase, Problem, TimestampUs, VersionedName, ViewDefinition, phrase,
+};
 
 use crate::{
     Error, Result, Targets,
@@ -118,9 +120,11 @@ fn only_service(file: &mut authored::Definitions) -> Result<Name> {
     let names: Vec<&str> = file.services.iter().map(|service| service.name.as_str()).collect();
     if names.len() > 1 {
         let names = names.join(", ");
-        return Err(Error::Invalid(format!(
-            "the definitions have several services: {names}; choose one with `--service`"
-        )));
+        return Err(Problem::invalid(phrase!(
+            "the definitions have several services: {names}; choose one with {option}";
+            option = Action::option_service()
+        ))
+        .into());
     }
     if let Some(only) = file.services.first() {
         return Ok(only.name.clone());
@@ -130,8 +134,11 @@ fn only_service(file: &mut authored::Definitions) -> Result<Name> {
     let views = file.views.iter().filter(|view| is_aggregated(view) || !has_aggregates);
     let features: Vec<authored::Selection> = views.map(all_features).collect();
     if features.is_empty() {
-        let why = "there is nothing to preview; pass a view of aggregates or a service, or name one with `--service`";
-        return Err(Error::Invalid(why.to_owned()));
+        let why = phrase!(
+            "there is nothing to preview; pass a view of aggregates or a service, or name one with {option}";
+            option = Action::option_service()
+        );
+        return Err(Problem::invalid(why).into());
     }
     let name = Name::new(SERVICE).expect("invariant: lowercase letters are a name");
     file.services.push(authored::Service {
@@ -167,13 +174,16 @@ fn check_rows(stored: &Catalog, planned: &Catalog, plan: &ViewPlan) -> Result<()
     let versions: Vec<&ViewDefinition> = stored.views_in(view.history).collect();
     let refusal = |why: String| {
         let remedy = match view.derived() {
-            Some(_) => format!(
-                "try its query with `lineate sql`, or apply it and run `lineate refresh {}`",
-                view.name
+            Some(_) => phrase!(
+                "try its query with {sql}, or apply it and run {refresh}";
+                sql = Action::command_sql(),
+                refresh = Action::refresh(&view.name)
             ),
-            None => "apply that view and load its rows first".to_owned(),
+            None => Phrase::from("apply that view and load its rows first"),
         };
-        Error::Invalid(format!("view `{}` cannot be previewed, because {why}; {remedy}", view.name))
+        let text =
+            phrase!("view `{}` cannot be previewed, because {why}; {remedy}", view.name; remedy = remedy);
+        Error::from(Problem::invalid(text))
     };
     let query = |view: &ViewDefinition| view.derived().map(|derived| derived.sql.clone());
     if !versions.iter().any(|version| query(version) == query(view)) {

@@ -10,7 +10,8 @@ use lineate_state::{
     command::{Command, Reply},
 };
 use lineate_types::{
-    Fingerprint, Hash, Name, Past, Principal, Requester, SessionId, VersionedName, ViewDefinition,
+    Action, Fingerprint, Hash, Name, Past, Principal, Problem, Requester, SessionId, VersionedName,
+    ViewDefinition, phrase,
 };
 
 use crate::{
@@ -83,10 +84,11 @@ impl<'a> WritesHandle<'a> {
     /// The view cannot keep the past.
     pub fn check_past(self, view: &ViewDefinition, past: Past) -> Result<()> {
         if past == Past::Keep && view.created_time.is_none() {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "nothing was written: {view} cannot keep the past, since it has no created time that could say from when a \
-                 correction counts; give the view one, such as `created_time: known_at`, or leave out `past`"
-            )));
+                 correction counts; give the view one, such as {created}, or leave out `past`";
+                created = Action::define("created_time", "known_at")
+            )).into());
         }
         Ok(())
     }

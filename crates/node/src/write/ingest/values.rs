@@ -21,7 +21,9 @@ use lineate_state::{
     command::{FilledFrom, LoadKind},
 };
 use lineate_storage::blob::Lease;
-use lineate_types::{EventIdentity, Feature, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{
+    Action, EventIdentity, Feature, Problem, TimestampUs, VersionedName, ViewDefinition, limits, phrase,
+};
 use tokio::task::spawn_blocking;
 
 use super::{Files, LoadedRows, Sources, files::notice_of_untimed, sources::Source};
@@ -71,11 +73,12 @@ impl ValueFill {
         let receiver = receivers(&replica, request.project.as_ref(), &newest)?.into_iter().next();
         let view = receiver.ok_or_else(|| Error::Internal("no view version gets the values".into()))?.view;
         if view.identity == Some(EventIdentity::Row) || is_read_without_ids(&replica, &view) {
-            return Err(Error::Invalid(format!(
+            return Err(Problem::invalid(phrase!(
                 "the rows of {view} are events without ids, so nothing says which one a value is for; with `identity: row`, events that \
                  are loaded again count twice, so replace each earlier load by a file with all columns \
-                 (`lineate ingest --replace LOAD`), or load all events into a new view"
-            )));
+                 ({replace}), or load all events into a new view";
+                replace = Action::ingest_replacing()
+            )).into());
         }
         let sources = Sources::of(&replica, &request, &view, taken).await?;
         Ok(Self { replica, request, view: Arc::new(view), sources, progress })
@@ -150,16 +153,19 @@ impl ValueFill {
         narrow.features.retain(|feature| present.contains(feature.name.as_str()));
         narrow.created_time.take_if(|column| !present.contains(column.as_str()));
         if let Some(id) = view.features.iter().find(|id| is_id(view, id) && !narrow.features.contains(id)) {
-            return Err(Error::Invalid(format!(
-                "{path} lacks `{0}`, which identifies the events of {view}; add that column, or name it with `--column {0}=NAME`",
-                id.name
-            )));
+            return Err(Problem::invalid(phrase!(
+                "{path} lacks `{0}`, which identifies the events of {view}; add that column, or name it with {column}",
+                id.name;
+                column = Action::name_feature(&id.name, "NAME")
+            )).into());
         }
         if narrow.features.iter().all(|feature| is_id(view, feature)) {
-            return Err(Error::Invalid(format!(
-                "{path} has no feature of {view}; add the feature with `lineate apply` first, or say which column has its values \
-                 with `--column FEATURE=NAME`"
-            )));
+            return Err(Problem::invalid(phrase!(
+                "{path} has no feature of {view}; add the feature with {apply} first, or say which column has its values \
+                 with {column}";
+                apply = Action::command_apply(),
+                column = Action::name_feature("FEATURE", "NAME")
+            )).into());
         }
         Ok(narrow)
     }
@@ -213,9 +219,11 @@ impl ValueFill {
         let (WrittenRows { segments, lease, .. }, _, mut rows) =
             files.write(LoadWriter::new(&self.replica, &view, policy).without_copies())?;
         if segments.iter().any(|segment| segment.tombstones > 0) {
-            let why =
-                "values cannot delete rows; remove `__deleted`, and load deletions with `lineate ingest`";
-            return Err(Error::Invalid(why.into()));
+            let why = phrase!(
+                "values cannot delete rows; remove `__deleted`, and load deletions with {ingest}";
+                ingest = Action::command_ingest()
+            );
+            return Err(Problem::invalid(why).into());
         }
         rows.notices.extend(ignored);
         let features = filled.iter().map(|feature| feature.name.to_string()).collect();

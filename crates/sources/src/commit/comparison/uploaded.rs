@@ -14,7 +14,9 @@ use lineate_node::{
 use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::{schema::ViewSchema, versions::RowOrder};
 use lineate_state::{catalog::sources::is_timed_by_source, command::WithdrawalKind};
-use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, ErrorCode, EventIdentity, Principal, Problem, Requester, TimestampUs, ViewDefinition, phrase,
+};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
@@ -282,10 +284,12 @@ fn has_ids(view: &ViewDefinition) -> bool {
 
 fn check_comparable(view: &ViewDefinition) -> Result<()> {
     if has_ids(view) || view.known_after().is_some() || is_timed_by_source(view) {
-        return Err(Error::Invalid(format!(
-            "{view} has an `identity` or derives its times, so uploaded files cannot be compared with it; load them with `lineate \
-             ingest`, or give it a source with `changes: mirror`"
-        )));
+        let why = phrase!(
+            "{view} has an `identity` or derives its times, so uploaded files cannot be compared with it; load them with \
+             {ingest}, or give it a source with `changes: mirror`";
+            ingest = Action::command_ingest()
+        );
+        return Err(Problem::invalid(why).with_code(ErrorCode::NotComparable).into());
     }
     Ok(())
 }

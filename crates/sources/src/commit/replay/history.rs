@@ -17,7 +17,10 @@ use lineate_state::{
     catalog::sources::{Changes, Known, Origin},
     command::WithdrawalKind,
 };
-use lineate_types::{EventIdentity, Principal, Requester, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, ErrorKind, EventIdentity, HasKind, Phrase, Principal, Problem, Requester, TimestampUs,
+    ViewDefinition, phrase,
+};
 use parking_lot::Mutex;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -183,9 +186,11 @@ impl<'a> HistoryReplay<'a> {
                 // An earlier version cannot have loaded a file that does not fit it.
                 Err(error) if index > 0 && SourceWriter::is_about_content(&error) => {}
                 Err(error) if SourceWriter::is_about_content(&error) => {
-                    return Err(Error::Invalid(format!(
-                        "nothing was replayed: {error}; correct the view, move the file away, or name a later time with `--since`"
-                    )));
+                    return Err(Problem::invalid(phrase!(
+                        "nothing was replayed: {why}; correct the view, move the file away, or name a later time with {since}";
+                        why = error.phrase(),
+                        since = Action::option_since()
+                    )).into());
                 }
                 Err(error) => return Err(error),
             }
@@ -411,8 +416,9 @@ impl ReplayWork {
         }
         let counts_every_row = self.newest.identity == Some(EventIdentity::Row);
         if self.rejected > plan.counts.unfit || (self.rejected > 0 && counts_every_row) {
-            return Err(refusal(&format!(
-                "some of its new rows may be in `{name}_rejected`; run `lineate source retry {name}` first, and discard what stays there"
+            return Err(refusal(phrase!(
+                "some of its new rows may be in `{name}_rejected`; run {retry} first, and discard what stays there";
+                retry = Action::retry_source(name)
             )));
         }
         if self.had_times_of_reading && plan.counts.kept > 0 {
@@ -460,7 +466,7 @@ fn distinct_versions(node: &Node, newest: &ViewDefinition) -> Result<Vec<(ViewDe
         }
     }
     if !(1..=VERSIONS).contains(&distinct.len()) {
-        return Err(refusal(&format!(
+        return Err(refusal(format!(
             "the view has more than {VERSIONS} different versions; define a new one with this source"
         )));
     }
@@ -478,6 +484,6 @@ fn converting_for<'a>(writer: &SourceWriter<'a>, view: ViewDefinition) -> Result
     Ok(SourceWriter { targets: Arc::new(targets), ..writer.clone() })
 }
 
-fn refusal(why: &str) -> Error {
-    lineate_state::Error::Conflict(format!("nothing was replayed, because {why}")).into()
+fn refusal(why: impl Into<Phrase>) -> Error {
+    Problem::new(ErrorKind::Conflict, phrase!("nothing was replayed, because {why}"; why = why)).into()
 }

@@ -1,8 +1,8 @@
 //! Plans a view of aggregates, and the copies of events that such views read.
 
 use lineate_types::{
-    Aggregate, Aggregates, Computation, DataType, EntityDefinition, HistoryId, KeyColumn, NameError,
-    NodeKind, Revision, VersionedName, ViewDefinition, Zone, limits,
+    Action, Aggregate, Aggregates, Computation, DataType, EntityDefinition, HistoryId, KeyColumn, NameError,
+    NodeKind, Problem, Revision, VersionedName, ViewDefinition, Zone, limits, phrase,
 };
 
 use super::{ChangeKind, Planner, check_limit, check_unique, summary};
@@ -160,10 +160,12 @@ impl Planner<'_> {
         match (&events.computation, &events.identity) {
             (Some(_), _) => Err(not_events(events.derived().is_some())),
             (None, Some(_)) => Ok(events.clone()),
-            (None, None) => Err(Error::Invalid(format!(
-                "events: {events} does not say what an event is; add `identity: [payment_id]` with the features that identify \
-                 one, `identity: []` if the key and the time do, or `identity: row` if every row counts"
-            ))),
+            (None, None) => Err(Problem::invalid(phrase!(
+                "events: {events} does not say what an event is; add {by_ids} with the features that identify \
+                 one, `identity: []` if the key and the time do, or {by_row} if every row counts";
+                by_ids = Action::define("identity", "[payment_id]"),
+                by_row = Action::define("identity", "row")
+            )).into()),
         }
     }
 
@@ -172,9 +174,10 @@ impl Planner<'_> {
         let Some(retention) = self.newest_of(events).retention else { return Ok(()) };
         let name = &events.name;
         if aggregates.iter().any(Aggregate::is_lifetime) {
-            return Err(Error::Invalid(format!(
-                "`over: all` needs events that `{name}` removes after {retention}; write `over: [{retention}]`, or remove its `retention`"
-            )));
+            return Err(Problem::invalid(phrase!(
+                "`over: all` needs events that `{name}` removes after {retention}; write {over}, or remove its `retention`";
+                over = Action::define("over", format!("[{retention}]"))
+            )).into());
         }
         let longest = aggregates.iter().max_by_key(|aggregate| aggregate.reach());
         let Some(aggregate) = longest.filter(|aggregate| aggregate.reach() > Some(retention)) else {

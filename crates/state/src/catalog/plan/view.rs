@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, ViewDefinition, limits};
+use lineate_types::{
+    Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Problem, ViewDefinition, limits, phrase,
+};
 
 use super::{
     ChangeKind, Planner, check_limit, check_unique, summary,
@@ -167,9 +169,11 @@ impl Planner<'_> {
         let columns = entity.keys.iter().map(|key| &key.name).chain([&event_time]);
         let columns = columns.chain(&created_time).chain(features.iter().map(|feature| &feature.name));
         if created_time.as_ref() == Some(&event_time) {
-            return Err(Error::Invalid(format!(
-                "`created_time` names the event time; if rows are known at once, write `created_time: {event_time} + 0s`"
-            )));
+            return Err(Problem::invalid(phrase!(
+                "`created_time` names the event time; if rows are known at once, write {created}";
+                created = Action::define("created_time", format!("{event_time} + 0s"))
+            ))
+            .into());
         }
         check_unique("column", columns)?;
         Ok(ViewDefinition {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{DataType, DurationUs, Hash, Name, Revision, VersionedName, ViewDefinition, limits};
+use lineate_types::{
+    DataType, DurationUs, Hash, Name, Problem, Revision, VersionedName, ViewDefinition, limits, phrase,
+};
 
 use super::{ChangeKind, Planner, check_limit, check_unique, view::duration};
 use crate::{
@@ -270,14 +272,20 @@ impl Planner<'_> {
 /// Checks that the `past` and the `unique_ids` that a file states have a meaning for its view.
 fn check_past_and_unique_ids(authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
     let why = if authored.past.is_some() && view.created_time.is_none() {
-        "`past` needs a `created_time`, since without one every correction reaches earlier labels; add one, such as \
-         `created_time: known_at`, or remove `past`"
+        phrase!(
+            "`past` needs a `created_time`, since without one every correction reaches earlier labels; add one, such as \
+             {created}, or remove `past`";
+            created = lineate_types::Action::define("created_time", "known_at")
+        )
     } else if authored.unique_ids == Some(true) && !has_id_columns(view) {
-        "`unique_ids` needs the features that identify an event; name them, as in `identity: [order_id]`, or remove `unique_ids`"
+        phrase!(
+            "`unique_ids` needs the features that identify an event; name them, as in {identity}, or remove `unique_ids`";
+            identity = lineate_types::Action::define("identity", "[order_id]")
+        )
     } else {
         return Ok(());
     };
-    Err(Error::Invalid(why.into()))
+    Err(Problem::invalid(why).into())
 }
 
 fn monitor(authored: &authored::Monitor) -> Result<Monitor, Error> {
@@ -347,9 +355,11 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
         return Err(Error::Invalid("`split` is `test` or `validation`; leave it out to use all rows".into()));
     }
     match (metric_of_groups(&expect), &group) {
-        (Some(metric), None) => Err(Error::Invalid(format!(
-            "`{metric}` needs the column that says which rows are ranked together, such as `group: request_id`"
-        ))),
+        (Some(metric), None) => Err(Problem::invalid(phrase!(
+            "`{metric}` needs the column that says which rows are ranked together, such as {group}";
+            group = lineate_types::Action::define("group", "request_id")
+        ))
+        .into()),
         (None, Some(_)) => Err(Error::Invalid(
             "`group` is only for `ndcg@k` and `recall@k`; expect one of them, or name the column in `slices`"
                 .into(),
