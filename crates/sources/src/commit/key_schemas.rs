@@ -12,10 +12,9 @@ use lineate_state::{
 };
 use lineate_types::TimestampUs;
 
+use super::stored_errors::{PLAIN_KEY, StoredError};
 use crate::messages::Rejected;
 
-/// How such an error ends. It is stored, so it must not change.
-const PLAIN_KEY: &str = " [plain key]";
 /// The error of a value that a retry has decoded. Only seen if the retry ends halfway.
 pub(super) const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
 /// The error of a message whose key could be text or encoded.
@@ -55,13 +54,13 @@ pub(super) fn mark_plain_key(rejected: &mut Rejected) {
 
 /// The text that replaces the error of a message, with its mark.
 pub(super) fn next_error(rejected: &Rejected, error: &str) -> String {
-    let mark = if rejected.error.ends_with(PLAIN_KEY) { PLAIN_KEY } else { "" };
+    let mark = if StoredError::parse(&rejected.error).has_plain_key { PLAIN_KEY } else { "" };
     format!("{error}{mark}")
 }
 
 /// Whether a message may have been rejected below level 15, and its key may have had the id of a schema in a header.
 pub(super) fn may_lack_key_schema(rejected: &Rejected, has_registry: bool) -> bool {
-    if rejected.error.ends_with(PLAIN_KEY) {
+    if StoredError::parse(&rejected.error).has_plain_key {
         return false;
     }
     let envelope = &rejected.envelope;

@@ -21,6 +21,7 @@ mod retry;
 mod row_versions;
 mod second_rows;
 mod spool;
+mod stored_errors;
 mod superseded_states;
 mod table_keys;
 mod writer;

@@ -23,6 +23,7 @@ use super::{
     dating::is_delay,
     erased_rows::entity_keys,
     row_versions::{DELETION_MARGIN_US, RowVersion, RowVersions, TopicOrder},
+    stored_errors::TOO_MANY_ROWS,
 };
 use crate::messages::{
     ChangeKind, Converted, Rejected, RowChange, has_keys_in_message_key, is_keyed_by_entity,
@@ -40,10 +41,6 @@ const REPLACED_ROW: &str = "it deletes a row whose entity may have got a newer o
 
 const REFILLED_ROW: &str = "its key was erased, and the table was truncated since, so this may be the old row; delete it from the table; \
                             if the person has come back, insert it again in a later transaction";
-
-/// A retry knows such a message by this text, so it must not change.
-pub(super) const TOO_MANY_ROWS: &str = "its key has too many rows with later event times to replace them all; unless this message was only sent \
-                             again, push its change for the present and for each of those times; then discard it here";
 
 const TOO_MANY_EVENTS: &str = "its id has too many event times to find those that it replaces; push its change and their deletions; \
                                then discard it here";

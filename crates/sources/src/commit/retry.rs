@@ -32,7 +32,8 @@ use super::{
     RejectedFile, SourceWriter,
     erased_rows::entity_keys,
     key_schemas::{LOST_KEY_SCHEMA, headers_kept_since, mark_plain_key, may_lack_key_schema, next_error},
-    reconcile::{TOO_MANY_ROWS, values_of_row},
+    reconcile::values_of_row,
+    stored_errors::{StoredError, TOO_MANY_ROWS},
 };
 use crate::messages::{Converted, Rejected, RejectedChange};
 
@@ -47,8 +48,6 @@ const SUPERSEDED_FILE: &str = "it was not tried again, because a row with the sa
 /// The error of a deletion that must not hide a later row.
 const SUPERSEDED_DELETION: &str = "it deletes a key that has got a row since, which may be from a later message; if the key should be \
                                    deleted, send the deletion again; then discard it here";
-/// How the error of a tombstone begins that a topic without `changes` has rejected.
-const TOMBSTONE_ERROR: &str = "the message has no value;";
 
 /// What a retry has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -211,7 +210,7 @@ impl SourceWriter<'_> {
     fn select_again(&self, rejected: &Rejected, has_registry: bool) -> Result<Option<Messages>> {
         let source = &self.stored.source;
         // A retry replaces no rows with later event times, so they would undo this change.
-        if rejected.error.starts_with(TOO_MANY_ROWS) {
+        if StoredError::parse(&rejected.error).has_too_many_rows {
             return Ok(Some(unreadable(rejected, TOO_MANY_ROWS.to_owned())));
         }
         if may_lack_key_schema(rejected, has_registry) && self.views().any(reads_key_as_text) {
@@ -415,7 +414,7 @@ fn unreadable(rejected: &Rejected, error: String) -> Messages {
 
 /// Gives a tombstone the payload that stands for one, if it was rejected before its topic had `changes`.
 fn with_tombstone(mut message: Rejected, has_changes: bool) -> Rejected {
-    if has_changes && message.payload.is_none() && message.error.starts_with(TOMBSTONE_ERROR) {
+    if has_changes && message.payload.is_none() && StoredError::parse(&message.error).is_of_tombstone {
         message.payload = Some(Bytes::from_static(b"null"));
     }
     message

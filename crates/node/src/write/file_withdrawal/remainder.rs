@@ -19,10 +19,10 @@ use lineate_segment::{
     versions::{RowOrder, has_late_changes},
 };
 use lineate_state::{catalog::watches::holds_rows_of, command::LoadKind};
-use lineate_types::{Revision, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Action, ErrorKind, Problem, Revision, TimestampUs, ViewDefinition, limits, phrase};
 
 use super::files::{RecordedLoad, refusal};
-use crate::Result;
+use crate::{Error, Result};
 
 /// About so many bytes of rows are put back into the order of their files at a time. Each round reads the whole load.
 const ROUND_BYTES: usize = 256 * 1024 * 1024;
@@ -80,10 +80,7 @@ impl Remainder {
             && holds_rows_of(&view).is_none()
             && has_late_changes(&view, Revision::LATEST);
         if is_dated && !newest.revision.dates_late_changes() {
-            return Err(refusal(
-                "in the revision of the view, corrections in the other files would lose the time of their arrival; run \
-                 `lineate apply --upgrade` first",
-            ));
+            return Err(needs_upgrade("corrections in the other files would lose the time of their arrival"));
         }
 
         // With a delay, the earlier rows tell which of these are corrections.
@@ -201,10 +198,7 @@ impl RowReader<'_> {
         let mut columns = rows.columns()[..=self.schema.deleted()].to_vec();
         if let Some(created) = self.schema.created_time().filter(|at| rows.column(*at).null_count() > 0) {
             let known = self.known.ok_or_else(|| {
-                refusal(
-                    "in the revision of the view, the other rows would outrank corrections without a created time; run \
-                     `lineate apply --upgrade` first",
-                )
+                needs_upgrade("the other rows would outrank corrections without a created time")
             })?;
             let stated = rows.column(created).as_primitive::<TimestampMicrosecondType>();
             let times = stated.iter().map(|time| time.unwrap_or(known.0));
@@ -219,4 +213,13 @@ impl RowReader<'_> {
 fn ordinals(rows: &RecordBatch) -> impl Iterator<Item = u64> {
     let column = rows.column(rows.num_columns() - 1).as_primitive::<Int64Type>();
     column.values().iter().copied().map(i64::unsigned_abs)
+}
+
+/// Refuses what the revision of the view would get wrong.
+fn needs_upgrade(effect: &str) -> Error {
+    let why = phrase!(
+        "nothing was withdrawn, because in the revision of the view, {effect}; run {upgrade} first";
+        upgrade = Action::apply_upgrade()
+    );
+    Problem::new(ErrorKind::Conflict, why).into()
 }
