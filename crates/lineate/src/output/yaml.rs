@@ -8,6 +8,8 @@ use serde_json::{Map, Value};
 
 /// A list that would make its line longer gets a line for each item.
 const WIDTH: usize = 100;
+/// YAML looks at most 1,024 characters ahead for the colon after a key.
+const UNANNOUNCED_KEY_BYTES: usize = 1_000;
 /// What some reader of YAML takes for null, a boolean or a number, in any letter case.
 const WORDS: [&str; 12] =
     ["null", "true", "false", "yes", "no", "on", "off", "y", "n", "nan", "inf", "infinity"];
@@ -40,7 +42,7 @@ pub(crate) fn flow(value: &Value) -> String {
         Value::String(text) => scalar(text),
         Value::Array(items) => format!("[{}]", items.iter().map(flow).collect::<Vec<_>>().join(", ")),
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(name, value)| format!("{}: {}", scalar(name), flow(value)));
+            let fields = fields.iter().map(|(name, value)| format!("{}: {}", key(name), flow(value)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
@@ -69,6 +71,12 @@ pub(crate) fn quoted(text: &str) -> String {
         }
     }
     escaped
+}
+
+/// The key of a map on one line. A long one must be announced with `?`.
+fn key(name: &str) -> String {
+    let written = scalar(name);
+    if written.len() > UNANNOUNCED_KEY_BYTES { format!("? {written}") } else { written }
 }
 
 /// Whether a terminal or YAML would not take a character as it is. Four hexadecimal digits suffice for each of these.
@@ -142,7 +150,10 @@ mod tests {
         let like_syntax = ["*", "&a", "!b", "a: b", "a #b", "- a", "[a, b]", " a ", "a\"\\", "a\n---\nb: c"];
         let with_controls =
             ["a\n", "a\n\n", "\na", "a \n b", "a\r\nb", "a\n\tb", "\u{1b}[2J\u{85}\u{202e}\u{feff}é"];
-        for text in like_other_types.into_iter().chain(like_syntax).chain(with_controls) {
+        let long = "k".repeat(2_000);
+        for text in
+            like_other_types.into_iter().chain(like_syntax).chain(with_controls).chain([long.as_str()])
+        {
             let file = json!({"views": [{"description": text, "tags": {text: text}, "nulls": [text]}]});
             let yaml = written(&file);
             assert!(yaml.lines().all(|line| !line.contains(is_display_control)), "{yaml:?}");

@@ -162,6 +162,32 @@ fn the_current_format_and_level_have_fixtures() {
 }
 
 #[test]
+fn applying_the_export_of_any_fixture_changes_nothing() {
+    let archives = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")).expect("lists");
+    let files = archives.map(|entry| entry.expect("reads").file_name().into_string().expect("UTF-8"));
+    let names: Vec<String> =
+        files.filter_map(|file| file.strip_suffix(".tar.gz").map(str::to_owned)).collect();
+    assert!(names.len() > 20, "{names:?}");
+    for name in names {
+        let fixture = Fixture::named(&name);
+        if name == "format-2" {
+            fixture.json(EMBEDDED, "upgrade");
+        }
+        let listing = fixture.json(EMBEDDED, "show");
+        let definitions = listing["definitions"].as_array().expect("definitions");
+        let mut projects: Vec<&str> = definitions.iter().filter_map(|one| one["project"].as_str()).collect();
+        projects.dedup();
+        for project in projects {
+            let node = format!("project:{project}");
+            let exported = fixture.place.embedded(&["show", &node, "--format", "yaml"]).text();
+            let plan = fixture.run(EMBEDDED, "apply - --yes", &exported).json();
+            let is_planned = plan["changes"].as_array().is_some_and(|changes| !changes.is_empty());
+            assert!(is_planned && plan["applied"] == false, "{name}: {plan}\n{exported}");
+        }
+    }
+}
+
+#[test]
 fn store_of_format_4_answers_signs_and_guards_as_it_did() {
     let fixture = Fixture::of(4);
     let said = fixture.said("store");

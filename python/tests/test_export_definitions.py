@@ -1,0 +1,88 @@
+"""`show --format yaml` gives back what was applied, and applying that changes nothing."""
+
+import json
+import os
+
+import lineate
+import pytest
+import yaml
+from program import Lineate, binary
+from random_definitions import Document, RandomProject
+
+SEED = int(os.environ.get("LINEATE_SEED", "32"))
+SMALL = """
+project: shop
+entities: [{name: customer, keys: [{name: id, type: int64}]}]
+views:
+  - {name: sales, entity: customer, event_time: at, owner: ada, tags: {a: b}, features: [{name: amount, type: int64}]}
+services: [{name: old, features: [sales.*]}]
+"""
+
+
+def apply(place: Lineate, file: str | Document) -> dict:
+    return place.json("apply", "-", "--yes", stdin=file if isinstance(file, str) else json.dumps(file))
+
+
+def export(place: Lineate, *node: str) -> str:
+    run = place.run("show", *node, "--format", "yaml")
+    assert run.code == 0, run
+    return run.stdout
+
+
+def assert_changes_nothing(place: Lineate, file: str) -> None:
+    plan = apply(place, file)
+    assert [change for change in plan["changes"] if change["kind"] != "unchanged"] == [], file
+    assert not plan["applied"], file
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + 3))
+def test_the_export_of_random_definitions_changes_nothing(place, monkeypatch, seed):
+    project = RandomProject(seed)
+    apply(place, project.file)
+    exported = export(place)
+    assert_changes_nothing(place, exported)
+
+    # A file that omits `past` would change nothing either, so the settings are compared, as another parser reads them.
+    views = {view["name"]: view for view in yaml.safe_load(exported)["views"]}
+    assert views.keys() == {view["name"] for view in project.file["views"]}
+    for stated in project.file["views"]:
+        found = views[stated["name"]]
+        assert found.keys() == stated.keys()
+        texts = ("owner", "description", "tags", "sql", "past", "identity")
+        assert [found.get(name) for name in texts] == [stated.get(name) for name in texts]
+
+    apply(place, project.later_file())
+    exported = export(place, "project:shop")
+    assert "inputs: [sales0@v1]" in exported and "events: sales0@v1" in exported
+    assert_changes_nothing(place, exported)
+    assert_changes_nothing(place, export(place, project.random.choice(["view:sales0", "service:model0"])))
+
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    with lineate.open(place.directory / "store") as store:
+        # A dictionary cannot hold two aggregates with one name.
+        objects = [store.view(name) for name, view in views.items() if "'twice'" not in str(view)]
+        assert {change.kind for change in store.plan(*objects).changes} == {"unchanged"}
+
+
+def test_an_export_lacks_erased_texts_and_retired_services(place):
+    apply(place, SMALL)
+    place.json("erase", "view:sales", "--what", "owner", "--yes")
+    place.json("retire", "service:old", "--yes")
+    exported = export(place)
+    assert not any(word in exported for word in ("ada", "erased", "services")), exported
+    assert_changes_nothing(place, exported)
+
+
+def test_inputs_must_be_versions_that_the_query_reads(place):
+    apply(place, SMALL)
+    view = {"name": "doubled", "entity": "customer", "sql": "SELECT id, 2 * amount AS twice FROM sales"}
+    for pinned, why in [("sales", "is no version"), ("sales@v2", "does not read"), ("other@v1", "does not read")]:
+        file = json.dumps({"project": "shop", "views": [view | {"inputs": [pinned]}]})
+        assert why in place.refused("apply", "-", stdin=file)
+
+
+def test_only_definitions_of_projects_that_exist_are_exported(place):
+    apply(place, SMALL)
+    for node, code, why in [("project:shops", 1, "did you mean `shop`"), ("load:l1", 2, "as text or json")]:
+        run = place.run("show", node, "--format", "yaml")
+        assert (run.code, run.stdout) == (code, "") and why in run.stderr, run
