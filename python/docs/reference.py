@@ -191,6 +191,23 @@ def error_names() -> Iterator[str]:
         variants = source.split(f"pub enum Error{field} ")[1].partition("\n}")[0]
         rows = [[f"`{names[variant]}`", text] for variant, text in documented(variants, r"(\w+),")]
         yield from (f"## {field}s", table([field.lower(), "meaning"], rows))
+    yield from notice_codes()
+
+
+def notice_codes() -> Iterator[str]:
+    yield "## Notices"
+    yield (
+        "A request that succeeds can have notices. Each has a `code`, a `severity`, a `message`, and the `file` and "
+        "`column` that it is about. A note says what was done, and a warning that the result may not be what you want. "
+        "Python raises both as a `DataWarning` with that `code`."
+    )
+    source = (ROOT / "crates/types/src/message/code.rs").read_text()
+    rows = [
+        [f"`{code}`", severity.lower(), text]
+        for severity, codes in re.findall(r"^    (Note|Warning) \{\n(.*?)^    \}", source, re.M | re.S)
+        for code, text in documented(codes, r'\w+ = "(\w+)",')
+    ]
+    yield table(["code", "severity", "meaning"], rows)
 
 
 def amount(name: str, expression: str) -> str:
@@ -231,7 +248,7 @@ def pages(program: str) -> dict[Path, str]:
         "definitions": ("Definition files", keys("definitions", definitions)),
         "settings": ("Server settings", keys("settings", settings)),
         "python": ("Python API", python()),
-        "errors": ("Errors", error_names()),
+        "errors": ("Errors and notices", error_names()),
         "limits": ("Limits", limits()),
     }
     return {

@@ -36,6 +36,7 @@ _CALLS = {
     "fill": 'store.fill("$view")',
     "fill_from": 'store.fill("$view", from_view="$source")',
     "fill_values": 'store.fill("$view", values=...)',
+    "fill_values_again": 'store.fill("$view", values=...)',
     "option_from": "from_view",
     "refresh": 'store.refresh("$view")',
     "refresh_at": 'store.refresh("$view", at=TIME)',
@@ -54,6 +55,8 @@ _CALLS = {
     "option_accept_gap": "accept_gap=True",
     "retry_source": 'store.retry_source("$view")',
     "replay_source": 'store.replay_source("$view")',
+    "command_replay_source": "store.replay_source",
+    "plan_replay": 'store.replay_source("$view", plan=True)',
     "wait_for_source": 'store.wait_for_source("$view")',
     # Reads and training sets.
     "command_get": "store.get",

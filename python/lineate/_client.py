@@ -10,19 +10,21 @@ from typing import Any
 from . import _wire
 from ._change import Change, Sessions
 from ._connection import Access, Connection, Retry
-from ._merged_warnings import merged_warnings
 from ._progress import Progress
 from ._upload import Source, Uploaded, holding_uploads, upload_patiently
-from .errors import InvalidError, LineateError, in_python, unexpected
+from ._warnings import Line, by_cause
+from .errors import InvalidError, LineateError, unexpected
 from .files import FileOptions, _message
 
 
 class DataWarning(UserWarning):
     """The call succeeded, but something needs your attention, such as a column that was left out or converted.
 
-    Warnings of a call that differ only in names and numbers are merged: the first in full,
-    then `likewise` and the others.
+    The warnings of a call that have one cause are merged: the first in full, then `likewise` and the others.
     """
+
+    code: str = ""
+    """Why the server warns, such as `column_ignored`. Empty for a warning that has no code."""
 
 
 class Client:
@@ -114,14 +116,11 @@ class Client:
 
 
 def warn(notices: Iterable[Any], said: Iterable[str] = ()) -> None:
-    """Shows notices as one warning for each kind, at the line of the caller outside of this package."""
-    texts = dict.fromkeys(said)
-    for notice in notices:
-        place = f"column `{notice.column}`: " if notice.column else ""
-        rows = f" ({notice.rows:,} row{'s' if notice.rows > 1 else ''})" if notice.rows else ""
-        texts.setdefault(f"{place}{notice.message}{rows}")
-    for text in merged_warnings(map(in_python, texts)):
-        warnings.warn(text, DataWarning, stacklevel=_level_of_caller())
+    """Shows notices as one warning for each cause, at the line of the caller outside of this package."""
+    for line in by_cause([*map(Line, said), *map(Line.of, notices)]):
+        warning = DataWarning(line.text)
+        warning.code = line.code
+        warnings.warn(warning, stacklevel=_level_of_caller())
 
 
 def _level_of_caller() -> int:

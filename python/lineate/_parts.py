@@ -18,13 +18,14 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from . import _buckets, _notices, _parquet, _patience, _pieces, _wire
+from . import _buckets, _parquet, _patience, _pieces, _wire
 from ._client import Client, warn
 from ._connection import Connection
 from ._part_files import Directory, Part, location_of
 from ._progress import Progress
 from ._rows import TableSource
 from ._times import TimeLike, to_us
+from ._warnings import of_parts
 from .errors import (
     CorruptError,
     InternalError,
@@ -52,8 +53,6 @@ MOST_LABELS = 1_048_576
 _REQUEST_BYTES = 64 * 1024 * 1024
 _GATHERED_BYTES = 48 * 1024 * 1024
 """The size of the labels at which a part ends, however few they are."""
-_REMOVED = 6
-"""The kind of the notice about labels of erased entities."""
 _FINDINGS = 1000
 _ROW_INDEX = re.compile(r"|__index_level_.*|Unnamed: 0(\..*)?", re.S)
 """The columns of labels that the server leaves out."""
@@ -123,7 +122,7 @@ class Job:
             if labels.num_rows == 1:
                 raise
         else:
-            left_out = sum(notice.rows for notice in joined.notices if notice.kind == _REMOVED and not notice.column)
+            left_out = sum(notice.rows for notice in joined.notices if notice.code == "erased")
             if not labels.num_rows - left_out <= joined.file.rows <= labels.num_rows:
                 raise InternalError(f"a part of {labels.num_rows:,} labels has {joined.file.rows:,} rows; report this")
             notices = tuple(notice.SerializeToString() for notice in joined.notices)
@@ -251,7 +250,7 @@ class Making:
         except LineateError as error:
             untidy = [f"{found.name} was recorded, but its directory may have parts that are not in it: {error}"]
         notices = (_wire.Notice.FromString(notice) for one in written for notice in one.notices)
-        warn([*_notices.merged(notices), *made.notices], [*untidy, *self._warnings, *made.warnings, *found._gaps()])
+        warn([*of_parts(notices), *made.notices], [*untidy, *self._warnings, *made.warnings, *found._gaps()])
         return self._store._used(found)
 
 

@@ -27,7 +27,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import IO, Any
 
-from . import _fork
+from . import _fork, _wire
+from ._actions import with_actions
 from ._local import local_path
 from .errors import LineateError, NotFoundError, UnavailableError, UnsupportedError, closed, from_document
 
@@ -291,7 +292,11 @@ def _stop(process: subprocess.Popen[bytes], log: IO[bytes], owner: int) -> None:
 def _warnings(stderr: str) -> list[str]:
     """The warnings on standard error, each a JSON document on a line. Its log can be there, too."""
     lines = (line for line in stderr.splitlines() if line.startswith('{"warning":'))
-    return [json.loads(line)["warning"]["message"] for line in lines]
+    warnings = (json.loads(line)["warning"] for line in lines)
+    return [
+        with_actions(warning["message"], [_wire.Action(**action) for action in warning.get("actions", ())])
+        for warning in warnings
+    ]
 
 
 def _error(stderr: str) -> LineateError:

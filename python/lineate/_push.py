@@ -162,4 +162,4 @@ class Push:
 
 def _is_same(one: Any, other: Any) -> bool:
     """Whether two notices differ at most in their rows."""
-    return all(getattr(one, name) == getattr(other, name) for name in ("kind", "file", "column", "message"))
+    return all(getattr(one, name) == getattr(other, name) for name in ("code", "file", "column", "message"))

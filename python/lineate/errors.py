@@ -6,9 +6,7 @@ Mistakes that are made often have classes of their own, below that of their kind
 from __future__ import annotations
 
 import contextlib
-import json
 import linecache
-import re
 import traceback
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
@@ -205,98 +203,6 @@ _CLASSES: dict[str, type[LineateError]] = {
     )
 }
 
-_IN_PYTHON = [
-    (
-        re.compile(r"`lineate model evaluate (\S+) --test (\S+) --split (\S+) --label ([^`]+) --outputs FILE`"),
-        r'`store.evaluate("\1", store.dataset("\2").split("\3"), outputs, label="\4")`',
-    ),
-    (
-        re.compile(r"`lineate model evaluate (\S+) --test (\S+) --label ([^`]+) --outputs FILE`"),
-        r'`store.evaluate("\1", "\2", outputs, label="\3")`',
-    ),
-    (re.compile(r"`lineate model promote ([^` ]+@vN) ([^` ]+)`"), r'`store.promote("\1", "\2")`'),
-    (re.compile(r"`lineate approve ([^` ]+) --for ([^` ]+)`"), r'`store.approve("\1", alias="\2")`'),
-    (re.compile(r"`lineate check ([^` -][^` ]*)`"), r'`store.check("\1")`'),
-    (re.compile(r"`lineate dataset leaks ([^` ]+)`"), r'`store.dataset("\1").leaks()`'),
-    (re.compile(r"(?<=name its column with )`--label`"), "`label`"),
-    (re.compile(r"`lineate check`"), "`store.check`"),
-    (re.compile(r"`lineate source status`"), "`store.sources()`"),
-    (re.compile(r"`lineate source (pause|replay|resume|retry) ([^` ]+)`"), r'`store.\1_source("\2")`'),
-    (
-        re.compile(r"`lineate source resume ([^` ]+) --accept-gap( --yes)?`"),
-        r'`store.resume_source("\1", accept_gap=True)`',
-    ),
-    (re.compile(r"`--accept-gap`"), "`accept_gap=True`"),
-    (re.compile(r"`connections` in the settings of each node"), r"\g<0>, or to those of `lineate.open`"),
-    (re.compile(r"`--despite( REASON)?`"), "`despite`"),
-    (re.compile(r"`--column ([^`=]+)=([^`]+)`"), r'`columns={"\1": "\2"}`'),
-    (re.compile(r"`--null-text '([^`]*)'`"), r'`files=FileOptions(nulls=["\1"])`'),
-    (re.compile(r"`?--null-text\b`?"), "`FileOptions.nulls`"),
-    (re.compile(r"`--time-format '?([^`']+)'?`"), r'`files=FileOptions(time_formats=["\1"])`'),
-    (re.compile(r"`?--time-format\b`?"), "`FileOptions.time_formats`"),
-    (re.compile(r"`--skip-(rows|footer) (\w+)`"), r"`files=FileOptions(skip_\1=\2)`"),
-    (re.compile(r"`--(encoding|sheet) '?([^`]+?)'?`"), r'`files=FileOptions(\1="\2")`'),
-    (re.compile(r"`--date-and-time '?([^`]+?)'?`"), r'`files=FileOptions(date_and_time="\1")`'),
-    (re.compile(r"`--date-and-time`"), "`FileOptions.date_and_time`"),
-    (re.compile(r"`--separator '?([^`']+)'?`"), r'`files=FileOptions(separator="\1")`'),
-    (re.compile(r"`--(decimal|date|time)-(mark|order|zone) ([^`]+)`"), r'`files=FileOptions(\1_\2="\3")`'),
-    (re.compile(r"`--(decimal|date|time|skip)-(mark|order|zone|rows)`"), r"`FileOptions.\1_\2`"),
-    (re.compile(r"`--(separator|encoding)`"), r"`FileOptions.\1`"),
-    (re.compile(r"`?--allow-absent\b`?"), "`allow_absent=True`"),
-    (re.compile(r"`?--(time|label)\b(?!-)`?"), r"`\1`"),
-    (re.compile(r"`?--key\b`?"), "`keys`"),
-    (re.compile(r"`?--no-key\b`?"), "`no_key=True`"),
-    (re.compile(r"`?--no-time\b`?"), "`no_time=True`"),
-    (re.compile(r"`lineate apply --yes`"), "`yes=True`"),
-    (re.compile(r"`lineate apply FILE`"), "`store.apply`"),
-    (re.compile(r"`lineate (fill|refresh|remove|retire|withdraw) ([^` -][^` ]*)`"), r'`store.\1("\2")`'),
-    (re.compile(r"`lineate refresh ([^` ]+) --at TIME`"), r'`store.refresh("\1", at=TIME)`'),
-    (re.compile(r"`lineate fill ([^` ]+) --values( FILE)?`"), r'`store.fill("\1", values=...)`'),
-    (re.compile(r"`lineate fill ([^` ]+) --from ([^` ]+)`"), r'`store.fill("\1", from_view="\2")`'),
-    (re.compile(r"`lineate (get|ingest|push|sql|withdraw)`"), r"`store.\1`"),
-    (re.compile(r"`--from VIEW`"), "`from_view`"),
-    (re.compile(r"`--mode (\w+)`"), r'`mode="\1"`'),
-    (re.compile(r"`(lineate )?(apply )?(FILE )?--upgrade( FILE)?`"), "`store.apply(..., upgrade=True)`"),
-    (re.compile(r"`--replace (load:\w+)`"), r'`replace="\1"`'),
-    (re.compile(r"`lineate ingest --replace LOAD`"), "`store.ingest(..., replace=LOAD)`"),
-    (re.compile(r"(?<=repeat it with )`past: keep`"), '`past="keep"`'),
-    (re.compile(r"`lineate withdraw (view:\S+) --since (\S+)`"), r'`store.withdraw("\1", since="\2T00:00:00Z")`'),
-    (re.compile(r"`lineate refresh --outdated( --project \w+)?`"), "`store.refresh_outdated()`"),
-    (re.compile(r"`--complete-until`"), "`complete_until`"),
-    (re.compile(r"`--(at|replace|service|since)`"), r"`\1`"),
-    (re.compile(r"`--cascade`"), "`cascade=True`"),
-    (re.compile(r"`--rows-only`"), "`rows_only=True`"),
-    (re.compile(r"`--again`"), "`again=True`"),
-    (re.compile(r"`lineate dataset create`"), "`store.training_set`"),
-    (re.compile(r"`lineate model register`"), "`store.register_model`"),
-    (re.compile(r"`lineate model promote`"), "`store.promote`"),
-    (re.compile(r"`lineate run start`"), "`store.run`"),
-    (re.compile(r"use `--addr ([^`]+)` instead of `--data-dir`"), r'use `lineate.connect("\1")`'),
-    (re.compile(r"with `--addr`"), "with `lineate.connect`"),
-]
-"""What messages of the program and the server say about the command line, and the same in this package."""
-
-_ADVICE_IN_YAML = re.compile(
-    r"\b(?:add|as in|at most|or|percentile is|say|set|such as|write) "
-    r'`(?P<field>count: "\*", where|\w+): (?P<value>[^`]+)`(?! \(in Python)'
-    r"|rename one of (?:them|the views) with `as`$"
-)
-_TEXT_FIELDS = {
-    "by",
-    "created_time",
-    "group",
-    "half_life",
-    "step",
-    "offset",
-    "nulls",
-    "identity",
-    "naive_times",
-    "over",
-    "past",
-    "pool",
-    "was",
-}
-
 _REFINED: dict[str, type[LineateError]] = {
     "missing_column": MissingColumnError,
     "missing_key": MissingKeyError,
@@ -363,30 +269,6 @@ def needing(library: str, purpose: str) -> Iterator[None]:
 def closed() -> InvalidError:
     """A store is used after it was closed."""
     return InvalidError("this store is closed; call `lineate.open` or `lineate.connect` again")
-
-
-def in_python(text: str) -> str:
-    """What the program or the server says, with the names of this package."""
-    for option, parameter in _IN_PYTHON:
-        text = option.sub(parameter, text)
-    return _ADVICE_IN_YAML.sub(_with_argument, text)
-
-
-def _with_argument(advice: re.Match[str]) -> str:
-    """Advice in YAML, followed by the same in Python. Both are needed, because `Store.apply` takes both."""
-    field, value = advice["field"], advice["value"]
-    if field is None:
-        argument = "use(alias=...)"
-    elif field.endswith("where"):
-        argument = f"Count(where={json.dumps(value, ensure_ascii=False)})"
-    elif field in ("at", "k"):
-        argument = f"{field}={value}"
-    elif field in _TEXT_FIELDS:
-        listed = re.findall(r"[^][, ]+", value) if value.startswith("[") else value
-        argument = f"{field}={json.dumps(listed, ensure_ascii=False)}"
-    else:
-        return advice[0]
-    return f"{advice[0]} (in Python, `{argument}`)"
 
 
 def from_document(error: Mapping[str, Any]) -> LineateError:

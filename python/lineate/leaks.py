@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _html
-from .errors import in_python
+from ._actions import with_actions
 
 
 @dataclass(frozen=True)
@@ -55,10 +55,10 @@ class LeakReport:
             message.dataset,
             message.label or None,
             message.rows,
-            _findings(message.causes),
-            _findings(message.accepted),
+            _findings(message.causes, message.actions),
+            _findings(message.accepted, message.actions),
             {one.feature: one.strength for one in message.strongest},
-            [in_python(what) for what in message.not_checked],
+            [with_actions(what, message.actions) for what in message.not_checked],
         )
 
     def __bool__(self) -> bool:
@@ -94,7 +94,7 @@ class LeakReport:
         return _html.section(self._verdict(), facts, causes, not_checked)
 
 
-def _findings(causes: Iterable[Any]) -> list[LeakFinding]:
+def _findings(causes: Iterable[Any], actions: Iterable[Any]) -> list[LeakFinding]:
     return [
         LeakFinding(
             finding.feature or None,
@@ -103,7 +103,7 @@ def _findings(causes: Iterable[Any]) -> list[LeakFinding]:
             cause.view or None,
             finding.column or None,
             finding.labels,
-            in_python(cause.message),
+            with_actions(cause.message, actions),
             finding.why or None,
         )
         for cause in causes

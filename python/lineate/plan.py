@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._merged_warnings import merged_warnings
+from . import _wire
+from ._actions import with_actions
+from ._warnings import Line, by_cause
 from .definitions import duration_text
-from .errors import in_python
 
 _MARKS = {1: ("+", "new"), 2: ("~", "changed"), 3: ("=", "unchanged")}
-_WARNING = "warning: "
-_OF_MEMORY = ("lookups need ", "for `over: all`, they also need ")
-_EXPRESSION = re.compile(r"(\w+) \S+ = ")
-"""The detail of a service that has the name, the type and the expression of an on-demand feature."""
 
 
 @dataclass(frozen=True)
@@ -28,6 +24,27 @@ class Change:
     """The kind and name with the new version, such as `view weather@v2`."""
     details: list[str]
     consequences: list[str]
+    _news: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """The details that are worth showing, without the warnings."""
+    _warnings: tuple[Line, ...] = field(default=(), repr=False, compare=False)
+    _lacks_rows: bool = field(default=False, repr=False, compare=False)
+    """Whether a view lacks rows of its previous version. After a change of the time to live, it has them all."""
+
+    @classmethod
+    def _of(cls, message: Any) -> Change:
+        name = f"{message.what} {message.name}"
+        warnings = [notice for notice in message.notices if notice.severity == _wire.Notice.SEVERITY_WARNING]
+        notes = [Line.of(notice).text for notice in message.notices if notice not in warnings]
+        advice = [action for notice in message.notices for action in notice.actions]
+        return cls(
+            _MARKS.get(message.kind, ("?", "unknown"))[1],
+            name,
+            [with_actions(detail, advice) for detail in message.details],
+            [with_actions(consequence, message.actions) for consequence in message.consequences],
+            (*message.news, *notes),
+            tuple(Line.of(notice, before=f"{name}: ") for notice in warnings),
+            message.lacks_rows,
+        )
 
 
 @dataclass(frozen=True)
@@ -46,15 +63,7 @@ class Plan:
     @classmethod
     def of(cls, message: Any) -> Plan:
         """The plan in a message."""
-        changes = [
-            Change(
-                _MARKS.get(change.kind, ("?", "unknown"))[1],
-                f"{change.what} {change.name}",
-                [in_python(line) if line.startswith(_WARNING) else line for line in change.details],
-                [in_python(consequence) for consequence in change.consequences],
-            )
-            for change in message.changes
-        ]
+        changes = [Change._of(change) for change in message.changes]
         confirmations = [_answers(service) for service in message.changed_answers]
         confirmations += [_old_rows(old) for old in message.old_rows]
         return cls(changes, message.applied, confirmations, message.catalog_version, message.project)
@@ -62,8 +71,10 @@ class Plan:
     @property
     def warnings(self) -> list[str]:
         """What may be wrong with the definitions, also with unchanged ones. Each begins with the definition's name."""
-        lines = ((change.name, line) for change in self.changes for line in change.details)
-        return [f"{name}: {line.removeprefix(_WARNING)}" for name, line in lines if line.startswith(_WARNING)]
+        return [warning.text for change in self.changes for warning in change._warnings]
+
+    def _warnings_by_cause(self) -> list[str]:
+        return [line.text for line in by_cause(warning for change in self.changes for warning in change._warnings)]
 
     def _of_watches(self) -> list[str]:
         """The consequences for monitors and checks, such as a removed gate. Each begins with the definition's name."""
@@ -82,7 +93,7 @@ class Plan:
         return f" in project {self.project}" if self.project else ""
 
     def __str__(self) -> str:
-        warnings = [_WARNING + warning for warning in merged_warnings(self.warnings)]
+        warnings = [f"warning: {warning}" for warning in self._warnings_by_cause()]
         if not self._has_changes():
             notes = [f"{change.name}: {note}" for change in self.changes for note in change.consequences]
             return "\n".join([f"nothing to change{self._in_project()}", *notes, *warnings])
@@ -94,7 +105,7 @@ class Plan:
         affected = [change for change in self.changes if change.kind == "unchanged" and change.consequences]
         for change in [*changed, *affected]:
             lines.append(f"{marks.get(change.kind, '?')} {change.name}  {change.kind}")
-            lines += [f"    {detail}" for detail in _news(change)]
+            lines += [f"    {detail}" for detail in change._news]
             lines += [f"    -> {consequence}" for consequence in change.consequences]
         return "\n".join([*lines, *warnings, *(f"! {confirmation}" for confirmation in self.confirmations)])
 
@@ -105,18 +116,6 @@ class Plan:
             f"{sum(change.kind == word for change in self.changes)} {word}" for _, word in _MARKS.values()
         )
         return f"<Plan: applied{self._in_project()}, {counts}>"
-
-
-def _news(change: Change) -> list[str]:
-    """The details without warnings, memory for windows without events, and expressions that a changed service keeps."""
-    details = [detail for detail in change.details if not detail.startswith(_WARNING)]
-    if any(": now about 0 events," in detail for detail in details):
-        return [detail for detail in details if not detail.startswith(_OF_MEMORY)]
-    if change.kind == "new" or not change.name.startswith("service "):
-        return details
-    # Other details begin with `+ NAME` or `NAME: ` if that feature is added or changed.
-    touched = {detail.removeprefix("+ ").partition(": ")[0] for detail in details}
-    return [detail for detail in details if not (found := _EXPRESSION.match(detail)) or found[1] in touched]
 
 
 def _answers(service: Any) -> str:

@@ -232,7 +232,7 @@ class _Table:
 
     def _warn(self, notices: Iterable[Any]) -> None:
         for notice in notices:
-            is_news = notice.kind in (_wire.Notice.KIND_REDEFINED, _wire.Notice.KIND_RENAMED, _wire.Notice.KIND_HELD)
+            is_news = notice.code in ("redefined", "column_renamed", "rows_held")
             if is_news and notice.message not in self._warned:
                 self._warned.add(notice.message)
                 _log.warning("%s", notice.message)

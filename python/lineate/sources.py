@@ -12,7 +12,7 @@ from ._client import Client
 from ._connection import Retry
 from ._progress import Progress
 from .definitions import Duration, duration_us
-from .errors import InvalidError, LineateError, in_python
+from .errors import InvalidError, LineateError
 
 _LONGEST_WAIT_US = 2**63
 """A request can state it, and no caller waits longer."""
@@ -118,7 +118,7 @@ def _status_of(message: Any) -> SourceStatus:
         behind=message.behind if message.HasField("behind") else None,
         lag_seconds=message.lag_us / 1e6 if message.HasField("lag_us") else None,
         rejected=message.rejected,
-        notices=[in_python(notice) for notice in message.notices],
+        notices=[with_actions(notice, message.actions) for notice in message.notices],
         **texts,
     )
 

@@ -38,7 +38,6 @@ from ._described import view_of
 from ._edited import EditCheck, definitions_file
 from ._frames import advising
 from ._local import local_path
-from ._merged_warnings import merged_warnings
 from ._needs import bytes_labels, converted_labels, explained
 from ._one_row import OneRowReader
 from ._paths import paths_of, sources_of
@@ -50,6 +49,7 @@ from ._served import is_model, looked_up, served_after, split_schema
 from ._settings import settings_of
 from ._times import TimeLike, to_us
 from ._upload import Source, Uploaded, file_source
+from ._warnings import advice_of
 from ._yaml import read_yaml
 from .batch import FeatureBatch
 from .consoles import ConsoleLink, _Console
@@ -207,7 +207,7 @@ class Store:
             print(plan)
             printed = plan._of_watches() if plan._has_changes() else []
         else:
-            for warning in merged_warnings(plan.warnings):
+            for warning in plan._warnings_by_cause():
                 logging.getLogger("lineate").warning("%s", warning)
         request = _wire.ApplyRequest(files=files)
         if upgrade:
@@ -435,14 +435,14 @@ class Store:
                     request.unconfirmed, request.confirmation = False, report.confirmation
                     report = send("Store.Ingest", request)
         if replace == _ALL_LOADS:
-            warn([*report.notices, *report.withdrawal.notices], report.warnings)
+            warn([*report.notices, *report.withdrawal.notices], advice_of(report))
             _log_readers(report.view, report.live_models)
             return _load_of(report, request.view)
         skipped = f"nothing was loaded: {report.view} has these rows already; "
         skipped += '`again=True` loads them again, unless the view has `identity="row"`'
         if once:
             skipped = f"nothing was loaded: {report.view} has a load named `{once}` already"
-        warn(report.notices, [skipped] if report.already_loaded else report.warnings)
+        warn(report.notices, [skipped] if report.already_loaded else advice_of(report))
         _log_readers(report.view, report.live_models)
         return _load_of(report, request.view)
 
@@ -477,7 +477,7 @@ class Store:
         self._edits.warn_if_edited(view)
         with advising(data):
             plan = _send_files(self._client, "Store.PlanIngest", request, sources, on_progress)
-        warn(plan.notices, plan.warnings)
+        warn(plan.notices, advice_of(plan))
         return _plan_of(plan)
 
     def push(

@@ -103,7 +103,7 @@ def withdraw(
             request.until_us = report.until_us
         report = _send(client, request)
     # The result says this itself.
-    warn([notice for notice in report.notices if "refresh --outdated" not in notice.message])
+    warn([notice for notice in report.notices if notice.code != "outdated_refreshes"])
     return Withdrawal.of(report)
 
 

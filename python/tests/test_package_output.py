@@ -8,7 +8,7 @@ import lineate
 import pandas as pd
 import pyarrow as pa
 import pytest
-from lineate._merged_warnings import merged_warnings
+from lineate._warnings import Line, by_cause
 from lineate.plan import Change
 
 MARKUP = "<script>alert('&')</script>"
@@ -29,30 +29,33 @@ def test_a_load_warns_once_of_all_unused_columns(shared):
     unused, converted = sorted(str(one.message) for one in caught)
     assert unused.startswith("column `a`: ") and unused.endswith("\n  likewise column `b`, column `c`")
     assert converted == "column `event_timestamp`: text read as timestamp"
+    assert {one.message.code for one in caught} == {"column_ignored", "converted"}
     assert {one.filename for one in caught} == {__file__}
 
 
-def test_merged_warnings_keep_every_name_and_number():
-    texts = [
-        "1,200 of 2,000 labels found no event in view a@v1, and have only zeros; load the events",
-        "column `x`: int32 read as int64",
-        "1,900 of 2,000 labels found no event in view a@v1 as other, and have only zeros; load the events",
-        "column `y`: int32 read as float64",
-        "rule `low`: is broken (1 row)",
-        "rule `high`: is broken (1,000 rows)",
-        "column `x`: int32 read as int64",
+def test_warnings_of_one_cause_are_merged_and_keep_every_name_and_number():
+    lines = [
+        Line("1,200 of 2,000 labels found no event in view a@v1, and have only zeros; load the events", "no_match"),
+        Line("column `x`: int32 read as int64", "converted"),
+        Line("1,900 of 2,000 labels found no event in view b@v1, and have only zeros; load the events", "no_match"),
+        Line("column `y`: int32 read as float64", "converted"),
+        Line("rule `low`: is broken", "rule_broken", 1),
+        Line("rule `high`: is broken", "rule_broken", 1_000),
+        Line("rule `other`: is broken", "rows_held", 2),
+        Line("column `x`: int32 read as int64", "converted"),
     ]
-    assert merged_warnings(texts) == [
-        f"{texts[0]}\n  likewise 1,900 of 2,000 labels found no event in view a@v1 as other",
-        texts[1],
-        texts[3],
-        f"{texts[4]}\n  likewise {texts[5]}",
+    assert by_cause(lines) == [
+        Line(f"{lines[0]}\n  likewise 1,900 of 2,000 labels found no event in view b@v1", "no_match"),
+        lines[1],
+        lines[3],
+        Line("rule `low`: is broken (1 row)\n  likewise rule `high` (1,000 rows)", "rule_broken"),
+        Line("rule `other`: is broken (2 rows)", "rows_held"),
     ]
 
 
 def test_a_merged_warning_ends_with_its_sentence():
-    first, second = (f"it reads the latest event of `{view}`. If that one is deleted, it is absent" for view in "ab")
-    assert merged_warnings([first, second]) == [f"{first}\n  likewise it reads the latest event of `b`"]
+    first, second = (Line(f"it reads the latest event of `{view}`. If that is deleted, it is absent") for view in "ab")
+    assert by_cause([first, second]) == [Line(f"{first}\n  likewise it reads the latest event of `b`")]
 
 
 def test_a_plan_has_only_what_changes_and_then_each_kind_of_warning_once(shared, capsys):

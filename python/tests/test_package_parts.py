@@ -21,7 +21,7 @@ import pyarrow.parquet as pq
 import pytest
 import stock
 from bank import assert_equal
-from lineate import _buckets, _notices, _parts, _patience, _wire
+from lineate import _buckets, _parts, _patience, _warnings, _wire
 from lineate._part_files import location_of
 from lineate.errors import lost_connection
 from lineate.spark import _tasks, _training, _types
@@ -270,16 +270,17 @@ def test_the_sample_is_uniform_and_has_only_the_columns_of_the_labels(store, tmp
 
 
 def test_notices_of_many_parts_are_few():
-    def notice(message, rows=0, column=""):
-        return _wire.Notice(message=message, rows=rows, column=column)
+    def notice(message, rows=0, column="", **rest):
+        return _wire.Notice(message=message, rows=rows, column=column, **rest)
 
-    equal, counted = [notice("left out", 2)] * 3, [notice(f"{count} values failed") for count in (3, 1000)]
-    assert _notices.merged(equal + counted) == [
+    equal = [notice("left out", 2)] * 3
+    counted = [notice(f"{count} values failed", cause=count) for count in ("3", "1000")]
+    assert _warnings.of_parts(equal + counted) == [
         notice("left out", 6),
-        notice("in one of several parts: 3 values failed"),
+        notice("in one of several parts: 3 values failed", cause="3"),
     ]
-    assert _notices.merged(notice("odd", column=f"c{at}") for at in range(25))[20:] == [
-        notice("the parts have 5 more notices")
+    assert _warnings.of_parts(notice("odd", column=f"c{at}") for at in range(25))[20:] == [
+        notice("the parts have 5 more notices", code="notices_left_out")
     ]
 
 

@@ -57,8 +57,8 @@ impl PushSummary {
     /// Adds a notice, or adds its rows to an equal one.
     fn add_notice(&mut self, notice: &Notice) {
         let is_same = |known: &&mut Notice| {
-            (known.kind, &known.file, &known.column, &known.message)
-                == (notice.kind, &notice.file, &notice.column, &notice.message)
+            (&known.code, &known.file, &known.column, &known.message)
+                == (&notice.code, &notice.file, &notice.column, &notice.message)
         };
         let has_room = self.notices.len() < limits::NOTICES;
         if let Some(known) = self.notices.iter_mut().find(is_same) {

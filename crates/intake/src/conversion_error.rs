@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use arrow::{datatypes::DataType as ArrowType, error::ArrowError};
-use lineate_types::Name;
+use lineate_types::{Name, Phrase, phrase};
 
 use crate::Error;
 
@@ -14,14 +14,14 @@ pub(crate) enum ConversionError {
     Type {
         /// The path inside the column, such as `.field` or `[]`; empty for the column itself.
         path: String,
-        why: String,
+        why: Phrase,
     },
     /// A value is invalid.
     Value {
         /// The row in the converted array.
         index: usize,
         path: String,
-        why: String,
+        why: Phrase,
     },
     /// The converted column would be too large.
     LimitExceeded { what: &'static str, actual: u64, limit: u64 },
@@ -29,12 +29,12 @@ pub(crate) enum ConversionError {
 
 impl ConversionError {
     /// Creates an error for a column of an unexpected type.
-    pub(crate) fn wrong_type(expected: impl Display, found: impl Display) -> Self {
-        Self::Type { path: String::new(), why: format!("expected {expected}, found {found}") }
+    pub(crate) fn wrong_type(expected: impl Display, found: impl Into<Phrase>) -> Self {
+        Self::Type { path: String::new(), why: phrase!("expected {expected}, found {found}"; found = found) }
     }
 
     /// Creates an error for the value of a row.
-    pub(crate) fn value(index: usize, why: impl Into<String>) -> Self {
+    pub(crate) fn value(index: usize, why: impl Into<Phrase>) -> Self {
         Self::Value { index, path: String::new(), why: why.into() }
     }
 
@@ -64,7 +64,7 @@ impl ConversionError {
 /// If Arrow does not support a cast, no value of this type can be converted.
 impl From<ArrowError> for ConversionError {
     fn from(cause: ArrowError) -> Self {
-        Self::Type { path: String::new(), why: cause.to_string() }
+        Self::Type { path: String::new(), why: cause.to_string().into() }
     }
 }
 

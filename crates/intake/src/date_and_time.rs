@@ -10,6 +10,7 @@ use arrow::{
     compute::cast,
     datatypes::{DataType as ArrowType, Field, Schema},
 };
+use lineate_types::{Action, phrase};
 
 use crate::{
     Error, Notices, Result,
@@ -65,10 +66,11 @@ pub(crate) fn joined(date: &str, time: &str, dialect: &Dialect) -> Parsed<Option
     }
     if is_null(time) {
         let (_, column) = dialect.stated.date_and_time_columns().unwrap_or_default();
-        return Err(format!(
-            "{} has no time of day in a column {}, which `--date-and-time` names",
+        return Err(phrase!(
+            "{} has no time of day in a column {}, which {date_and_time} names",
             excerpt(date),
-            excerpt(column)
+            excerpt(column);
+            date_and_time = Action::option_date_and_time()
         ));
     }
     Ok(Some(format!("{day} {time}")))

@@ -7,10 +7,10 @@ use std::{
 
 use chrono::{MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime};
 use encoding_rs::Encoding;
-use lineate_types::{DateOrder, DecimalMark, FileOptions, Zone};
+use lineate_types::{Action, DateOrder, DecimalMark, FileOptions, NoticeCode, Phrase, Zone, phrase};
 
 use crate::{
-    Error, NoticeKind, Notices, Result,
+    Error, Notices, Result,
     conversion_error::excerpt,
     names::folded,
     spelled::{serial, time_format::TimeFormat, times},
@@ -74,7 +74,7 @@ impl Dialect {
     pub(crate) fn stating(&self, stated: FileOptions) -> Self {
         let ((formats, zone, encoding), invalid) = match parse(&stated) {
             Ok(parsed) => (parsed, None),
-            Err(why) => (Default::default(), Some(why)),
+            Err(why) => (Default::default(), Some(why.to_string())),
         };
         Self { stated, formats, zone, encoding, invalid, ..self.clone() }
     }
@@ -107,11 +107,11 @@ impl Dialect {
         let is_left_out = self.allows_schema_changes;
         if is_left_out && !has_all_fields {
             let message = "a field is absent while another one is unknown, so it may have been renamed";
-            notices.add(NoticeKind::Empty, &format!("{column}.*"), message);
+            notices.add(NoticeCode::FieldMayBeRenamed, &format!("{column}.*"), message);
         }
         if is_left_out {
             let message = format!("field {} is not in its type, and left out", excerpt(field));
-            notices.add(NoticeKind::Ignored, column, message);
+            notices.add(NoticeCode::ColumnIgnored, column, message);
         }
         is_left_out
     }
@@ -166,23 +166,26 @@ impl Dialect {
             _ => false,
         };
         if self.tolerance != Tolerance::Lenient && !is_stated {
-            let remedy = change.option().map_or(String::new(), |option| format!(", or say {option}"));
-            return Err(format!(
-                "a strict reading does not allow this: {change}; leave out `--strict`{remedy}"
+            let remedy = change.option().map(|option| phrase!(", or say {option}"; option = option));
+            return Err(phrase!(
+                "a strict reading does not allow this: {change}; leave out {strict}{remedy}";
+                change = change.message(),
+                strict = Action::option_strict(),
+                remedy = remedy.unwrap_or_default()
             ));
         }
-        let kind = match change {
-            Change::Absent | Change::NoValues => NoticeKind::Empty,
+        let code = match change {
+            Change::Absent | Change::NoValues => NoticeCode::Absent,
             Change::Title(_)
             | Change::Footer(_)
             | Change::EmptyRows
             | Change::RepeatedHeaders
             | Change::Decoration
-            | Change::CellsBeside => NoticeKind::Ignored,
-            Change::FieldNames => NoticeKind::Renamed,
-            _ => NoticeKind::Converted,
+            | Change::CellsBeside => NoticeCode::PartIgnored,
+            Change::FieldNames => NoticeCode::ColumnRenamed,
+            _ => NoticeCode::Converted,
         };
-        notices.add(kind, column, change);
+        notices.add(code, column, change.message());
         let (topic, value) = change.fact();
         notices.record(
             &if column.is_empty() { topic.to_owned() } else { format!("{topic} of `{column}`") },
@@ -205,7 +208,7 @@ impl Dialect {
 fn parse(options: &FileOptions) -> Parsed<(Vec<TimeFormat>, Option<Zone>, Option<&'static Encoding>)> {
     options.check().map_err(|cause| cause.to_string())?;
     let formats = options.time_formats.iter().filter(|format| *format != FileOptions::SERIAL_DATES);
-    let formats = formats.map(|format| TimeFormat::new(format)).collect::<Parsed<_>>()?;
+    let formats = formats.map(|format| TimeFormat::new(format)).collect::<Result<_, String>>()?;
     let zone = |name: &str| {
         Zone::parse(name).ok_or_else(|| {
             format!("{} is not a time zone; write it like `Europe/Berlin`, `UTC` or `+01:00`", excerpt(name))
@@ -252,8 +255,9 @@ pub(crate) fn instant(local: NaiveDateTime, zone: Zone) -> Parsed<i64> {
         MappedLocalTime::Ambiguous(..) => "happens twice in its zone, because clocks are set back",
         MappedLocalTime::None => "does not happen in its zone, because clocks are set forward",
     };
-    Err(format!(
-        "{local} {happens}; write it with its offset, or state an offset such as `--time-zone +01:00`"
+    Err(phrase!(
+        "{local} {happens}; write it with its offset, or state an offset such as {time_zone}";
+        time_zone = Action::time_zone("+01:00")
     ))
 }
 
@@ -266,7 +270,7 @@ pub(crate) fn start_of_day(date: NaiveDate, zone: Zone) -> Parsed<i64> {
     let midnight_us = date.and_time(NaiveTime::MIN).and_utc().timestamp_micros();
     let is_of_day = |start: &i64| start + zone.offset_us(*start).unwrap_or_default() - midnight_us < DAY_US;
     let start = zone.first_instant(midnight_us).filter(is_of_day);
-    start.ok_or_else(|| format!("{date} does not happen in its zone, which has skipped that day"))
+    start.ok_or_else(|| phrase!("{date} does not happen in its zone, which has skipped that day"))
 }
 
 /// A way in which data is read that differs from the plain one.
@@ -322,15 +326,28 @@ pub(crate) enum Change {
 }
 
 impl Change {
+    /// What a notice says about it.
+    pub(crate) fn message(self) -> Phrase {
+        match self {
+            Self::Western => {
+                phrase!("{self}; if it has another encoding, say {encoding}"; encoding = Action::option_encoding())
+            }
+            _ => self.to_string().into(),
+        }
+    }
+
     /// The option that asks for it.
-    fn option(self) -> Option<String> {
+    fn option(self) -> Option<Phrase> {
         Some(match self {
-            Self::Title(lines) => format!("`--skip-rows {lines}`"),
-            Self::Null(null) if !null.is_empty() => format!("`--null-text '{null}'`"),
-            Self::Numbers(mark) => format!("`--decimal-mark {}`", mark.unwrap_or(DecimalMark::Point)),
-            Self::Order(order) => format!("`--date-order {order}`"),
-            Self::Western => "`--encoding windows-1252`".to_owned(),
-            Self::Times | Self::NumbersForDates => "their `--time-format`".to_owned(),
+            Self::Title(lines) => Phrase::from(Action::skip_rows(lines)),
+            Self::Null(null) if !null.is_empty() => Phrase::from(Action::null_text(null)),
+            Self::Numbers(mark) => Phrase::from(Action::decimal_mark(mark.unwrap_or(DecimalMark::Point))),
+            Self::Order(order) => Phrase::from(Action::date_order(order)),
+            Self::Western => Phrase::from(Action::encoding("windows-1252")),
+            Self::Times | Self::NumbersForDates => phrase!(
+                "their {time_format}";
+                time_format = Action::option_time_format()
+            ),
             _ => return None,
         })
     }
@@ -392,7 +409,7 @@ impl fmt::Display for Change {
             }
             Self::Footer(1) => "the last row is left out as a footer",
             Self::Footer(rows) => return write!(f, "the last {rows} rows are left out as a footer"),
-            Self::Western => "the text is not UTF-8, and is read as Windows-1252; if it has another encoding, say `--encoding`",
+            Self::Western => "the text is not UTF-8, and is read as Windows-1252",
             Self::CellsBeside => "cells to the right of the table are left out",
             Self::Currency(currency) => return write!(f, "amounts read without their `{currency}`"),
             Self::Debits => "amounts in parentheses or before a minus read as negative",

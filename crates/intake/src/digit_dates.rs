@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use lineate_types::{Action, Phrase, phrase};
+
 /// The years that a number can spell. As seconds since 1970, such numbers are between 2030 and 2036; as milliseconds, in 1976.
 const YEARS: std::ops::Range<i64> = 1900..2100;
 /// A column spells dates if it has more than this many of them for each other number. A few mistyped ones must not hide them.
@@ -53,17 +55,17 @@ impl DigitDate {
     }
 
     /// Says which option reads such numbers as times.
-    pub(crate) fn option(self) -> String {
-        format!("say `--time-format {}`", self.form.format)
+    pub(crate) fn option(self) -> Phrase {
+        phrase!("say {time_format}"; time_format = Action::unquoted_time_format(self.form.format))
     }
 
     /// Says how to turn a column of such numbers into times.
-    pub(crate) fn advice(self, column: &str) -> String {
-        format!(
-            "{}, or write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df[\"{column}\"].astype(\"Int64\").astype(\"string\"), \
+    pub(crate) fn advice(self, column: &str) -> Phrase {
+        phrase!(
+            "{option}, or write them like 2024-01-31T12:00:00Z, in pandas `pd.to_datetime(df[\"{column}\"].astype(\"Int64\").astype(\"string\"), \
              format=\"{}\", utc=True)`",
-            self.option(),
-            self.form.format
+            self.form.format;
+            option = self.option()
         )
     }
 }

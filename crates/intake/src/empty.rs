@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType as ArrowType, Schema},
 };
 use lineate_storage::catch_panic;
-use lineate_types::limits;
+use lineate_types::{limits, phrase};
 
 use crate::{Error, Result};
 
@@ -18,7 +18,7 @@ use crate::{Error, Result};
 pub(crate) fn empty_batch(schema: &Schema) -> Result<RecordBatch> {
     for field in schema.fields() {
         if type_depth(field.data_type()) > limits::INTAKE_TYPE_DEPTH {
-            let why = format!("its type has more than {} nested levels", limits::INTAKE_TYPE_DEPTH);
+            let why = phrase!("its type has more than {} nested levels", limits::INTAKE_TYPE_DEPTH);
             return Err(Error::ColumnType { column: field.name().clone(), why });
         }
     }
@@ -26,7 +26,7 @@ pub(crate) fn empty_batch(schema: &Schema) -> Result<RecordBatch> {
     let columns = schema.fields().iter().map(|field| {
         catch_panic(|| new_empty_array(field.data_type())).map_err(|_| Error::ColumnType {
             column: field.name().clone(),
-            why: format!("its type {} is invalid", field.data_type()),
+            why: phrase!("its type {} is invalid", field.data_type()),
         })
     });
     let columns = columns.collect::<Result<Vec<_>>>()?;

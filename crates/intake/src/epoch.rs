@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use lineate_types::TimestampUs;
+use lineate_types::{Phrase, TimestampUs, phrase};
 
 use crate::{
     conversion_error::excerpt,
@@ -94,7 +94,7 @@ pub(crate) struct EpochColumn {
 
 impl EpochColumn {
     /// The microseconds since 1970 of a whole number; see [`Self::time_us`].
-    pub(crate) fn of_integer(&mut self, number: i64) -> Result<i64, String> {
+    pub(crate) fn of_integer(&mut self, number: i64) -> Result<i64, Phrase> {
         self.time_us(i128::from(number) * MILLION, || number.to_string())
     }
 
@@ -103,24 +103,24 @@ impl EpochColumn {
     ///
     /// # Errors
     /// Its unit is not certain, or not that of the column.
-    pub(crate) fn time_us(&mut self, millionths: i128, shown: impl Fn() -> String) -> Result<i64, String> {
+    pub(crate) fn time_us(&mut self, millionths: i128, shown: impl Fn() -> String) -> Result<i64, Phrase> {
         if millionths == 0 {
             return Ok(0);
         }
         let no_end = EpochUnit::of_no_end(millionths)
             .filter(|found| self.first.is_none_or(|(unit, _)| unit == *found));
         let found = no_end.or_else(|| EpochUnit::of(millionths)).ok_or_else(|| {
-            let or_format = whole(millionths).and_then(DigitDate::of).map(|date| format!(", or {}", date.option()));
-            let or_format = or_format.or_else(|| serial::advice(&shown()).map(|advice| format!(", or {advice}")));
-            format!(
+            let or_format = whole(millionths).and_then(DigitDate::of).map(DigitDate::option);
+            let or_format = or_format.or_else(|| serial::advice(&shown())).map(|advice| phrase!(", or {advice}"; advice = advice));
+            phrase!(
                 "{} is not a time between 1973 and 2100 in seconds, milliseconds, microseconds or nanoseconds since 1970; write it like \
-                 2013-06-01T12:00:00Z{}",
-                excerpt(&shown()),
-                or_format.unwrap_or_default()
+                 2013-06-01T12:00:00Z{or_format}",
+                excerpt(&shown());
+                or_format = or_format.unwrap_or_default()
             )
         })?;
         if let Some((unit, _)) = self.first.filter(|(unit, _)| *unit != found) {
-            return Err(format!(
+            return Err(phrase!(
                 "{} is in {found} since 1970, and earlier times of the column in {unit}",
                 excerpt(&shown())
             ));
@@ -149,17 +149,17 @@ impl EpochColumn {
     ///
     /// # Errors
     /// Its numbers spell dates.
-    pub(crate) fn check(self, column: &str) -> Result<(), String> {
+    pub(crate) fn check(self, column: &str) -> Result<(), Phrase> {
         let Some(((unit, _), date)) = self.first.zip(self.dates.example()) else { return Ok(()) };
         let time = TimestampUs(Self::default().of_integer(date.number)?);
         if is_recent(time, SystemTime::now()) {
             return Ok(());
         }
-        Err(format!(
-            "its numbers look like {date}, which as {unit} since 1970 would be {time}; {}; if they are {unit} since 1970, give them a \
+        Err(phrase!(
+            "its numbers look like {date}, which as {unit} since 1970 would be {time}; {advice}; if they are {unit} since 1970, give them a \
              type of times, or write them in microseconds like `{}us`",
-            date.advice(column),
-            time.0
+            time.0;
+            advice = date.advice(column)
         ))
     }
 }
@@ -206,7 +206,7 @@ fn is_recent(time: TimestampUs, now: SystemTime) -> bool {
 mod tests {
     use super::*;
 
-    fn read(numbers: &[i128]) -> Result<Vec<i64>, String> {
+    fn read(numbers: &[i128]) -> Result<Vec<i64>, Phrase> {
         let mut column = EpochColumn::default();
         numbers.iter().map(|number| column.time_us(*number * MILLION, || number.to_string())).collect()
     }

@@ -11,9 +11,10 @@ use arrow::{
     datatypes::{DataType as ArrowType, FieldRef, IntervalUnit, Schema, SchemaRef, TimeUnit},
 };
 use lineate_segment::logical_hash::logical_type_text;
+use lineate_types::NoticeCode;
 
 use crate::{
-    Error, NoticeKind, Notices, Result,
+    Error, Notices, Result,
     leaf_types::{unpacked_type, with_leaf_types, with_unpacked_types, without_views},
 };
 
@@ -43,7 +44,7 @@ impl FileSchema {
             let (before, after) = (logical_type_text(field)?, logical_type_text(stored)?);
             if before != after {
                 let message = format_args!("{before} stored as {after}, because Parquet has no such unit");
-                notices.add(NoticeKind::Converted, field.name(), message);
+                notices.add(NoticeCode::Converted, field.name(), message);
             }
         }
         Ok(stored)
@@ -61,7 +62,7 @@ impl FileSchema {
     pub fn convert(&self, batch: &RecordBatch) -> Result<RecordBatch> {
         let options = CastOptions { safe: false, ..CastOptions::default() };
         let convert = |(field, column): (&FieldRef, &ArrayRef)| {
-            let refused = |why: String| Error::ColumnType { column: field.name().clone(), why };
+            let refused = |why: String| Error::ColumnType { column: field.name().clone(), why: why.into() };
             if column.data_type() == field.data_type() {
                 return Ok(column.clone());
             }
@@ -139,5 +140,5 @@ fn check_intervals(field: &FieldRef) -> Result<()> {
 pub(crate) fn intervals_with_months(column: &str) -> Error {
     let why = "a training set cannot store intervals of months and days; convert them to text or to a number, in SQL with \
                `CAST(... AS VARCHAR)`, or leave the column out";
-    Error::ColumnType { column: column.to_owned(), why: why.to_owned() }
+    Error::ColumnType { column: column.to_owned(), why: why.into() }
 }

@@ -7,14 +7,14 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Schema},
 };
 use lineate_segment::schema::arrow_field;
-use lineate_types::{DataType, ErrorCode, KeyType, Name};
+use lineate_types::{DataType, ErrorCode, KeyType, Name, Notice, NoticeCode, phrase};
 
 use crate::{
-    Error, Notice, Notices, Result,
+    Error, Notices, Result,
     arrow_columns::{ConversionOptions, convert, unpack},
     conversion_error::{ConversionError, RowNumbers, hint},
     dialect, pandas_types,
-    text::{Builder, NAN_IS_KEPT},
+    text::Builder,
 };
 
 /// Converts the key columns of a batch to their canonical types. Nulls are kept. A text column can contain keys of any
@@ -57,7 +57,7 @@ pub fn convert_request<'n>(
     let columns = converted(entities, wanted, naive_times_are_utc, ErrorCode::MissingRequestData, &notices)?;
     let mut notices = notices.of_file("");
     // Other notices would be repeated with every lookup.
-    notices.retain(|notice| notice.message == NAN_IS_KEPT);
+    notices.retain(|notice| notice.code == NoticeCode::NanKept);
     Ok((columns, notices))
 }
 
@@ -79,7 +79,7 @@ fn converted<'n>(
                 column: name.to_string(),
                 expected: data_type.to_string(),
                 owner: "the request".to_owned(),
-                hint: format!("; every row needs all columns{}", hint(name.as_str(), present)),
+                hint: phrase!("; every row needs all columns{}", hint(name.as_str(), present)),
                 code: missing,
             }
         })?;

@@ -69,7 +69,7 @@ pub use files::{
 pub use keys::{convert_columns, convert_keys, convert_request};
 pub use lineate_segment::{Error, Result};
 pub use names::{Reading, folded};
-pub use notices::{Notice, NoticeKind, Notices};
+pub use notices::Notices;
 pub use partitions::partitions_in;
 pub use rows::Intake;
 pub use spine::{SpineIntake, columns_among};

@@ -11,11 +11,11 @@ use arrow::{
     datatypes::Schema,
 };
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_types::{ErrorCode, Name};
+use lineate_types::{Action, ErrorCode, Name, NoticeCode, Phrase, phrase};
 use serde::Deserialize;
 
 use crate::{
-    Error, Intake, NoticeKind, Result,
+    Error, Intake, Result,
     conversion_error::{RowNumbers, hint},
     date_and_time::DateAndTime,
     pandas_types::{PERIOD_ADVICE, is_period},
@@ -50,7 +50,7 @@ pub(crate) struct FoundColumns {
     /// The tombstone mark.
     pub(crate) deleted: Option<usize>,
     /// Suggests how to map the first missing feature. Empty if there is none.
-    pub(crate) hint: String,
+    pub(crate) hint: Phrase,
 }
 
 /// The part of the metadata of pandas that is used here.
@@ -81,12 +81,12 @@ pub(crate) fn explain_missing(error: Error, foreign: &Schema) -> Error {
         Error::MissingColumn { column, expected, owner, code, .. } if is_index(&column) => {
             let hint =
                 "; it is the index of the data frame, which pandas did not store: save `df.reset_index()`";
-            Error::MissingColumn { column, expected, owner, hint: hint.to_owned(), code }
+            Error::MissingColumn { column, expected, owner, hint: hint.into(), code }
         }
         Error::MissingColumn { column, expected, owner, hint, code } if expected == "timestamp" => {
             let period = foreign.fields().iter().find(|field| is_period(field));
             let hint = match period {
-                Some(field) => format!("{hint}; `{}` {PERIOD_ADVICE}", field.name()),
+                Some(field) => phrase!("{hint}; `{}` {PERIOD_ADVICE}", field.name(); hint = hint),
                 None => hint,
             };
             Error::MissingColumn { column, expected, owner, hint, code }
@@ -111,7 +111,7 @@ pub(crate) fn refuse_change_feed(column: &str) -> Result<()> {
     if !CHANGE_COLUMNS.iter().any(|known| known.eq_ignore_ascii_case(column)) {
         return Ok(());
     }
-    Err(Error::Format(format!(
+    Err(Error::Format(phrase!(
         "the column `{column}` shows that this is a change feed, whose deleted rows and old values would be served; load the table \
          itself, or sort the changes by commit, drop the old rows of updates, and replace `{column}` with a boolean column \
          `{DELETED_COLUMN}`"
@@ -181,7 +181,7 @@ impl Intake {
             self.find_similar(&mut found, &mut names);
         }
         let columns = self.columns().iter().zip(&found).enumerate();
-        let mut hint = String::new();
+        let mut hint = Phrase::default();
         for (position, (column, _)) in
             columns.filter(|(_, (column, found))| is_complete && found.is_none() && !column.is_derived)
         {
@@ -194,8 +194,10 @@ impl Intake {
             if is_open {
                 break;
             }
-            return Err(self
-                .missing(column, if may_be_deletions { format!("{WHOLE_DELETIONS}{hint}") } else { hint }));
+            return Err(self.missing(
+                column,
+                if may_be_deletions { phrase!("{WHOLE_DELETIONS}{hint}"; hint = hint) } else { hint },
+            ));
         }
         let time_of_day =
             DateAndTime::among(present, self.dialect()).and_then(|both| present.get(both.time?));
@@ -207,22 +209,29 @@ impl Intake {
 
     /// Suggests how to map a missing column, if one of the remaining columns may contain it. Data often has the first name of a renamed
     /// feature.
-    pub(crate) fn mapping_hint(&self, column: &str, left: Vec<&str>) -> String {
+    pub(crate) fn mapping_hint(&self, column: &str, left: Vec<&str>) -> Phrase {
         let known = self.columns().iter().find(|known| known.name == column);
         if let Some(path) = known.and_then(|known| self.path_of(known)) {
-            return format!("; the data has nothing at `{path}`");
+            return phrase!("; the data has nothing at `{path}`");
         }
+        let is_feature = self.is_feature(column);
         let first_name = known.and_then(|known| known.first_name.as_deref());
         match first_name.filter(|name| left.contains(name)) {
-            Some(name) => format!(
-                "; `{name}` was its name before: add `from: {name}` to the feature, or say `--column {column}={name}`"
+            Some(name) => phrase!(
+                "; `{name}` was its name before: add `from: {name}` to the feature, or say {mapping}";
+                mapping = Action::name_feature(column, name)
             ),
-            None if self.may_have_no_times(column, &left) => format!(
-                "{}; for a table without times, define the view without an event time (docs/time.md#tables-without-times)",
-                mapping_hint(column, left)
+            None if self.may_have_no_times(column, &left) => phrase!(
+                "{hint}; for a table without times, define the view without an event time (docs/time.md#tables-without-times)";
+                hint = mapping_hint(column, is_feature, left)
             ),
-            None => mapping_hint(column, left),
+            None => mapping_hint(column, is_feature, left),
         }
+    }
+
+    fn is_feature(&self, name: &str) -> bool {
+        let position = self.columns().iter().position(|column| column.name == name);
+        position.is_some_and(|position| self.schema().features().contains(&position))
     }
 
     /// Whether a missing column is the event time that a view gets by default in Python, and no other column has a similar name.
@@ -233,12 +242,12 @@ impl Intake {
     }
 
     /// The error about a column that is not in the data.
-    fn missing(&self, column: &Column, hint: String) -> Error {
+    fn missing(&self, column: &Column, hint: Phrase) -> Error {
         Error::MissingColumn {
             column: column.name.clone(),
             expected: column.data_type.to_string(),
             owner: self.owner().to_owned(),
-            hint: format!("; every row needs all columns{hint}"),
+            hint: phrase!("; every row needs all columns{hint}"; hint = hint),
             code: ErrorCode::MissingColumn,
         }
     }
@@ -259,7 +268,7 @@ impl Intake {
         for (at, (column, position)) in self.columns().iter().zip(&found.columns).enumerate() {
             if position.is_none() && !column.is_derived && !self.may_lack(at) {
                 let place = rows.place(row);
-                let hint = format!("; only deletions need no features, and {place} is not one{}", found.hint);
+                let hint = phrase!("; only deletions need no features, and {place} is not one{hint}"; hint = &found.hint);
                 return Err(self.missing(column, hint));
             }
         }
@@ -273,7 +282,11 @@ impl Intake {
     pub(crate) fn leave_out(&self, name: &str, is_index: bool) -> Result<()> {
         refuse_change_feed(name)?;
         if is_index || !name.is_empty() && is_row_index(name) {
-            self.notices().add(NoticeKind::Ignored, name, "the index of a data frame, which is left out");
+            self.notices().add(
+                NoticeCode::ColumnIgnored,
+                name,
+                "the index of a data frame, which is left out",
+            );
             return Ok(());
         }
         let is_mark = name.starts_with("__") && Name::nearest(name, [DELETED_COLUMN]).is_some();
@@ -282,13 +295,17 @@ impl Intake {
             return Err(Error::UnknownColumn {
                 column: name.to_owned(),
                 owner: self.owner().to_owned(),
-                hint: hint(name, columns.chain([DELETED_COLUMN])),
+                hint: hint(name, columns.chain([DELETED_COLUMN])).into(),
             });
         }
         match name {
-            "" => self.notices().add(NoticeKind::Ignored, name, "a column without a name, which is left out"),
+            "" => self.notices().add(
+                NoticeCode::ColumnIgnored,
+                name,
+                "a column without a name, which is left out",
+            ),
             _ => self.notices().add(
-                NoticeKind::Ignored,
+                NoticeCode::ColumnIgnored,
                 name,
                 format_args!("not in {}, and left out", self.owner()),
             ),
@@ -310,10 +327,11 @@ impl Intake {
                 column: unknown.clone(),
                 owner: self.owner().to_owned(),
                 hint: match is_in_view(source) {
-                    true => format!(
-                        "; swap the two sides, since the view's name comes first: `--column {source}={unknown}`"
+                    true => phrase!(
+                        "; swap the two sides, since the view's name comes first: {mapping}";
+                        mapping = mapping(source, self.is_feature(source), unknown)
                     ),
-                    false => hint(unknown, columns()),
+                    false => hint(unknown, columns()).into(),
                 },
             }),
         }
@@ -329,7 +347,7 @@ impl Intake {
                 None if is_complete => Err(Error::UnknownColumn {
                     column: source.clone(),
                     owner: "the data".to_owned(),
-                    hint: hint(source, names.left()),
+                    hint: hint(source, names.left()).into(),
                 }),
                 found => Ok(found),
             };
@@ -355,7 +373,11 @@ impl Intake {
         let renamed = similar(missing.map(|(column, _)| column.name.as_str()), names.left());
         for (column, found) in self.columns().iter().zip(found) {
             if let Some(name) = renamed.get(column.name.as_str()) {
-                self.notices().add(NoticeKind::Renamed, name, format_args!("taken as `{}`", column.name));
+                self.notices().add(
+                    NoticeCode::ColumnRenamed,
+                    name,
+                    format_args!("taken as `{}`", column.name),
+                );
                 *found = names.take(name).ok().flatten();
             }
         }
@@ -363,12 +385,22 @@ impl Intake {
 }
 
 /// Suggests how to map a missing column, if one of the remaining columns may contain it.
-pub(crate) fn mapping_hint(column: &str, left: Vec<&str>) -> String {
+pub(crate) fn mapping_hint(column: &str, is_feature: bool, left: Vec<&str>) -> Phrase {
     match Name::nearest(column, left.iter().copied()) {
-        Some(near) => format!("; did you mean `{near}`? `--column {column}={near}` says so"),
-        None if left.is_empty() => String::new(),
-        None => format!("; if it has another name in the data, say so with `--column {column}=NAME`"),
+        Some(near) => {
+            phrase!("; did you mean `{near}`? {mapping} says so"; mapping = mapping(column, is_feature, near))
+        }
+        None if left.is_empty() => Phrase::default(),
+        None => phrase!(
+            "; if it has another name in the data, say so with {mapping}";
+            mapping = mapping(column, is_feature, "NAME")
+        ),
     }
+}
+
+/// Reads a column of the view from `name` in the data. A definition says that in another place for a feature than for a key or a time.
+fn mapping(column: &str, is_feature: bool, name: &str) -> Action {
+    if is_feature { Action::name_feature(column, name) } else { Action::name_column(column, name) }
 }
 
 /// The names of a table's columns, each taken once.
@@ -396,7 +428,7 @@ impl<'a> Names<'a> {
         match self.positions.remove(name).as_deref() {
             None | Some([]) => Ok(None),
             Some([position]) => Ok(Some(*position)),
-            Some(_) => Err(Error::Format(format!("column `{name}` occurs twice"))),
+            Some(_) => Err(Error::Format(phrase!("column `{name}` occurs twice"))),
         }
     }
 

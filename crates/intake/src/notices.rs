@@ -8,10 +8,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use lineate_types::{TimestampUs, limits};
+use lineate_types::{Notice, NoticeCode, Phrase, TimestampUs, limits, phrase};
 
 use crate::{
-    Error, Intake, Result,
+    Error, Result,
     epoch::{EpochColumn, EpochUnit},
     text::Settled,
 };
@@ -19,61 +19,8 @@ use crate::{
 /// The most facts about how a file was read, and the most characters of a topic or a value.
 const FACTS: usize = 64;
 const FACT_CHARACTERS: usize = 200;
-
-/// What happened to a part of the data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum NoticeKind {
-    /// A column was left out.
-    Ignored,
-    /// A column was found under another name.
-    Renamed,
-    /// The values of a column were read as another type.
-    Converted,
-    /// Something is missing: a file has no rows, a feature is null in all rows, or a view has no created times.
-    Empty,
-    /// Rows are not returned, because later ones have the same keys and times.
-    Replaced,
-    /// Rows that could be an answer were removed, or rows were left out because they had been erased.
-    Removed,
-    /// The notices were lost.
-    Unknown,
-    /// Rows break a rule, and were written.
-    Broken,
-    /// Rows break a rule, and are held.
-    Held,
-}
-
-impl NoticeKind {
-    /// Its name.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ignored => "ignored",
-            Self::Renamed => "renamed",
-            Self::Converted => "converted",
-            Self::Empty => "empty",
-            Self::Replaced => "replaced",
-            Self::Removed => "removed",
-            Self::Unknown => "unknown",
-            Self::Broken => "broken",
-            Self::Held => "held",
-        }
-    }
-}
-
-/// Something that the sender of the data should know.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Notice {
-    /// What happened.
-    pub kind: NoticeKind,
-    /// The file; empty if the rows did not come from one.
-    pub file: String,
-    /// The column, as the data names it; empty if the notice is about something else.
-    pub column: String,
-    /// What happened, for people.
-    pub message: String,
-    /// How many rows it is about, if the message does not say.
-    pub rows: u64,
-}
+/// The notice about a column that a whole file of a source lacks.
+pub(crate) const ABSENT_FROM_FILE: &str = "absent from a whole file";
 
 /// The notices about one file or message. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -81,8 +28,8 @@ pub struct Notices(Arc<Mutex<Noticed>>);
 
 #[derive(Debug, Default)]
 struct Noticed {
-    /// By column and kind, each message once.
-    notices: BTreeMap<(String, NoticeKind), Vec<String>>,
+    /// By column, each message once.
+    notices: BTreeMap<String, Vec<Notice>>,
     count: usize,
     /// Columns that were left out after [`limits::NOTICES`] notices.
     left_out: u64,
@@ -103,41 +50,34 @@ impl Notices {
     /// All notices so far, by column. They name this file, which may be empty.
     pub fn of_file(&self, file: &str) -> Vec<Notice> {
         let noticed = self.noticed();
-        let notice = |kind, column: &str, message: String| Notice {
-            kind,
-            file: file.to_owned(),
-            column: column.to_owned(),
-            message,
-            rows: 0,
-        };
-        let mut notices: Vec<Notice> = noticed
-            .notices
-            .iter()
-            .flat_map(|((column, kind), messages)| {
-                messages.iter().map(|text| notice(*kind, column, text.clone()))
-            })
-            .collect();
+        let notice =
+            |code, column: &str, message: Phrase| Notice::new(code, message).in_file(file).in_column(column);
+        let mut notices: Vec<Notice> =
+            noticed.notices.values().flatten().map(|notice| notice.clone().in_file(file)).collect();
         for (column, has_value) in &noticed.paths {
             if !has_value && !file.is_empty() {
-                notices.push(notice(NoticeKind::Empty, column, Intake::ABSENT_FROM_FILE.to_owned()));
+                notices.push(notice(NoticeCode::AbsentFromFile, column, ABSENT_FROM_FILE.into()));
             }
         }
         if noticed.left_out > 0 {
             notices.push(notice(
-                NoticeKind::Ignored,
+                NoticeCode::NoticesLeftOut,
                 "",
-                format!("there are further notices, about {} more columns or conversions", noticed.left_out),
+                phrase!("there are further notices, about {} more columns or conversions", noticed.left_out),
             ));
         }
         notices
     }
 
     /// Adds a notice, unless it is there already.
-    pub(crate) fn add(&self, kind: NoticeKind, column: &str, message: impl fmt::Display) {
-        let message = message.to_string();
+    pub(crate) fn add(&self, code: NoticeCode, column: &str, message: impl Into<Phrase>) {
+        self.insert(Notice::new(code, message).in_column(column));
+    }
+
+    fn insert(&self, notice: Notice) {
         let mut noticed = self.noticed();
-        let known = noticed.notices.get(&(column.to_owned(), kind));
-        if known.is_some_and(|messages| messages.contains(&message)) {
+        let known = noticed.notices.get(&notice.column);
+        if known.is_some_and(|known| known.contains(&notice)) {
             return;
         }
         if noticed.count >= limits::NOTICES {
@@ -145,7 +85,9 @@ impl Notices {
             return;
         }
         noticed.count += 1;
-        noticed.notices.entry((column.to_owned(), kind)).or_default().push(message);
+        let of_column = noticed.notices.entry(notice.column.clone()).or_default();
+        of_column.push(notice);
+        of_column.sort_by_key(|notice| place_in_column(notice.code));
     }
 
     /// Notes that a row has a value at the path of a column, or lacks that path.
@@ -187,7 +129,7 @@ impl Notices {
 
     /// Notes that the values of a column were converted.
     pub(crate) fn converted(&self, column: &str, conversion: Conversion, wanted: impl fmt::Display) {
-        self.add(NoticeKind::Converted, column, format_args!("{conversion} read as {wanted}"));
+        self.add(NoticeCode::Converted, column, format_args!("{conversion} read as {wanted}"));
     }
 
     /// Returns empty notices for the next file of a load, or the next batch of a stream.
@@ -222,11 +164,8 @@ impl Notices {
             let example = examples.entry((column.clone(), unit)).or_insert(first).to_string();
             drop(examples);
             let day = example.split('T').next().unwrap_or_default();
-            self.add(
-                NoticeKind::Converted,
-                &column,
-                format_args!("{unit} since 1970 read as timestamp, such as {day}"),
-            );
+            let message = format!("{unit} since 1970 read as timestamp, such as {day}");
+            self.insert(Notice::new(NoticeCode::Converted, message).in_column(&column).with_cause(day));
         }
         Ok(())
     }
@@ -242,6 +181,16 @@ impl Notices {
 
     fn noticed(&self) -> MutexGuard<'_, Noticed> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The notices of a column follow the reading: what was left out, under which name it was found, how it was read, and what it lacks.
+fn place_in_column(code: NoticeCode) -> u8 {
+    match code {
+        NoticeCode::ColumnIgnored | NoticeCode::PartIgnored => 0,
+        NoticeCode::ColumnRenamed => 1,
+        code if code.is_absence() || code == NoticeCode::NoRows => 3,
+        _ => 2,
     }
 }
 

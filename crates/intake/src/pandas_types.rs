@@ -1,8 +1,9 @@
 //! The types of pandas that Arrow stores as other types. Without their name, the stored values mean something else.
 
 use arrow::datatypes::{DataType as ArrowType, Field};
+use lineate_types::{NoticeCode, phrase};
 
-use crate::{NoticeKind, Notices, conversion_error::ConversionError};
+use crate::{Notices, conversion_error::ConversionError};
 
 /// What to say about a column for which [`is_period`] holds.
 pub(crate) const PERIOD_ADVICE: &str = "is a pandas Period; convert it with `.dt.to_timestamp()`";
@@ -27,11 +28,11 @@ pub(crate) fn check_converted(
     notices: &Notices,
 ) -> Result<(), ConversionError> {
     if is_period(foreign) {
-        return Err(ConversionError::Type { path: String::new(), why: format!("it {PERIOD_ADVICE}") });
+        return Err(ConversionError::Type { path: String::new(), why: phrase!("it {PERIOD_ADVICE}") });
     }
     if has_extension(foreign, INTERVAL) {
         let message = "pandas Intervals read as their `left` and `right`, without the side that is closed";
-        notices.add(NoticeKind::Converted, column, message);
+        notices.add(NoticeCode::Converted, column, message);
     }
     Ok(())
 }
@@ -41,7 +42,7 @@ pub(crate) fn note_kept(foreign: &Field, notices: &Notices) {
     if is_period(foreign) {
         let message = "pandas Periods, which other readers than pandas get as counts since 1970; for dates, convert them with \
                        `.dt.to_timestamp()`";
-        notices.add(NoticeKind::Converted, foreign.name(), message);
+        notices.add(NoticeCode::DoubtfulValues, foreign.name(), message);
     }
 }
 

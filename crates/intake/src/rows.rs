@@ -15,16 +15,19 @@ use lineate_segment::{
     run::column_bytes,
     schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
-use lineate_types::{DataType, EventIdentity, KeyType, Name, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    Action, DataType, EventIdentity, KeyType, Name, NoticeCode, Phrase, TimestampUs, ViewDefinition, limits,
+    phrase,
+};
 
 use crate::{
     Calendar, CreatedTimeRule, Error, Notices, Reading, Result,
     arrow_columns::{ConversionOptions, convert, convert_field},
-    conversion_error::{ConversionError, RowNumbers},
+    conversion_error::RowNumbers,
     date_and_time::join_batch,
     dialect::{Dialect, Tolerance},
     empty::empty_batch,
-    files::{MissingTimes, NULL_REFUSAL},
+    files::MissingTimes,
     names::{FoundColumns, explain_missing, index_columns},
     partitions,
     paths::{self, NestedColumn},
@@ -73,13 +76,6 @@ pub(crate) struct Column {
 }
 
 impl Intake {
-    /// The notice of [`Self::noting_stated_delays`].
-    pub const STATED_DELAY: &str = "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; \
-                                    to repair the past, load them with `lineate ingest`";
-
-    /// The notice about a feature that no row of a source's file has.
-    pub const ABSENT_FROM_FILE: &str = "absent from a whole file";
-
     /// Creates an intake for a view version.
     pub fn new(view: &ViewDefinition) -> Self {
         let known_after = CreatedTimeRule::of(view, Calendar::Local);
@@ -438,14 +434,14 @@ impl Intake {
             }
             let at = array.nulls().and_then(|nulls| nulls.iter().position(|valid| !valid)).unwrap_or(0);
             // One null is a fault of that row. Several suggest that the column is no key. Later batches can have more.
-            let why = match array.null_count() {
-                nulls @ 2.. if self.schema.key_columns().contains(&position) => format!(
-                    "{NULL_REFUSAL}, but is in at least {nulls} rows; leave out these rows, or key the view by an id that every \
+            let hint = match array.null_count() {
+                nulls @ 2.. if self.schema.key_columns().contains(&position) => phrase!(
+                    ", but is in at least {nulls} rows; leave out these rows, or key the view by an id that every \
                      row has, and make this column a feature"
                 ),
-                _ => NULL_REFUSAL.to_owned(),
+                _ => Phrase::default(),
             };
-            return Err(ConversionError::value(at, why).of_column(&column.name, rows));
+            return Err(Error::NullValue { place: rows.place(at), column: column.name.clone(), hint });
         }
         self.complete_created_times(&mut columns);
         let options = RecordBatchOptions::new().with_row_count(Some(length));
@@ -454,7 +450,7 @@ impl Intake {
         self.check_deletions(&batch, rows)?;
         if let Some((row, bytes)) = row_bytes::first_too_long(&batch) {
             let place = rows.place(row);
-            return Err(Error::Format(format!(
+            return Err(Error::Format(phrase!(
                 "{place} takes {bytes} bytes; at most {} are allowed",
                 limits::ROW_BYTES
             )));
@@ -468,11 +464,12 @@ impl Intake {
         let deleted = batch.column(self.schema.deleted()).as_boolean().values();
         let EventIdentity::Columns(ids) = identity else {
             let Some(row) = deleted.set_indices().next() else { return Ok(()) };
-            return Err(Error::Format(format!(
+            return Err(Error::Format(phrase!(
                 "{} is a deletion, but {} has `identity: row`, so nothing says which event it deletes; name the features that \
-                 identify an event, as in `identity: [payment_id]`",
+                 identify an event, as in {identity}",
                 rows.place(row),
-                self.owner
+                self.owner;
+                identity = Action::define("identity", "[payment_id]")
             )));
         };
         let stored = self.columns.iter().zip(batch.schema_ref().fields()).zip(batch.columns());
@@ -481,13 +478,13 @@ impl Intake {
             let is_key = self.second_keys.iter().any(|key| key.as_str() == field.name());
             if is_key && deleted.set_indices().any(|row| values.is_null(row)) {
                 let why = "is null in a deletion; if the event had a value there, it still counts by that key, so send the deletion again with it";
-                self.notices.add(crate::NoticeKind::Empty, &column.name, why);
+                self.notices.add(NoticeCode::NullInDeletion, &column.name, why);
             }
         }
         for ((column, _), values) in stored.filter(|((_, field), _)| is_id(field.name())) {
             if let Some(row) = deleted.set_indices().find(|row| values.is_null(*row)) {
-                let why = "must not be null in a deletion, because it says which event is deleted";
-                return Err(ConversionError::value(row, why).of_column(&column.name, rows));
+                let hint = " in a deletion, because it says which event is deleted".into();
+                return Err(Error::NullValue { place: rows.place(row), column: column.name.clone(), hint });
             }
         }
         Ok(())
@@ -508,7 +505,12 @@ impl Intake {
         if self.notes_stated_delays
             && events.iter().zip(created).filter_map(|(event, created)| event.zip(created)).any(is_delay)
         {
-            self.notices.add(crate::NoticeKind::Converted, "", Self::STATED_DELAY);
+            let message = phrase!(
+                "a `known_at` that equals the delay counts as left out, so pushed corrections count from now on; to repair the past, \
+                 load them with {ingest}";
+                ingest = Action::command_ingest()
+            );
+            self.notices.add(NoticeCode::StatedDelay, "", message);
         }
         let (mut is_delayed, in_stated_zone) =
             (false, self.dialect.zone.map(|zone| after.with_zone(Some(zone))));
@@ -526,7 +528,7 @@ impl Intake {
         if is_delayed {
             let why = "some rows count as known later than the view says, because their period ends later in the stated time zone; set \
                        `time_zone` in the view's `files`, so that corrections and fills count alike";
-            self.notices.add(crate::NoticeKind::Converted, "", why);
+            self.notices.add(NoticeCode::KnownLater, "", why);
         }
         if let Some(column) = columns.get_mut(position) {
             *column = Arc::new(completed.with_timezone("UTC"));
@@ -545,7 +547,7 @@ impl Intake {
         let keys = EntityKeys::new(&columns)?;
         for row in 0..batch.num_rows() {
             if let Err(cause) = keys.key(row) {
-                return Err(Error::Format(format!("{}: {cause}", rows.place(row))));
+                return Err(Error::Format(phrase!("{}: {cause}", rows.place(row))));
             }
         }
         Ok(())

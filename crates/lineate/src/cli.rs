@@ -159,6 +159,36 @@ mod tests {
     }
 
     #[test]
+    fn every_action_names_commands_and_options_that_exist() {
+        fn takes(command: &clap::Command, option: &str) -> bool {
+            command.get_arguments().any(|argument| argument.get_long() == Some(option))
+        }
+        fn is_taken_anywhere(command: &clap::Command, option: &str) -> bool {
+            takes(command, option) || command.get_subcommands().any(|inner| is_taken_anywhere(inner, option))
+        }
+
+        let program = Cli::command();
+        for action in lineate_types::Action::examples() {
+            let text = action.text();
+            let words: Vec<&str> = text.trim_matches('`').split(' ').collect();
+            let mut options = words.iter().filter_map(|word| word.strip_prefix("--"));
+            let ["lineate", names @ ..] = words.as_slice() else {
+                assert!(options.all(|option| is_taken_anywhere(&program, option)), "{text}");
+                continue;
+            };
+
+            // The words after the innermost command are its arguments.
+            let mut command = &program;
+            for name in names {
+                let Some(inner) = command.find_subcommand(name) else { break };
+                command = inner;
+            }
+            assert!(!command.is_subcommand_required_set(), "{text} names no command");
+            assert!(options.all(|option| takes(command, option) || takes(&program, option)), "{text}");
+        }
+    }
+
+    #[test]
     fn every_path_argument_takes_or_refuses_urls() {
         let (mut commands, mut paths) = (vec![(Cli::command(), Vec::new())], 0);
         while let Some((command, mut words)) = commands.pop() {

@@ -76,7 +76,7 @@ pub struct Derivation {
     pub at: TimestampUs,
     revision: Revision,
     found: Mutex<FoundInputs>,
-    warnings: Mutex<BTreeSet<String>>,
+    warnings: Mutex<QueryDoubts>,
     passed_keys: Mutex<Vec<Option<String>>>,
     origins: Mutex<Vec<BTreeSet<(ViewId, String)>>>,
     scanned_times: Mutex<BTreeMap<HistoryId, TimeRange>>,
@@ -220,8 +220,19 @@ impl Query {
     }
 }
 
-/// Begins a warning about a query that a derived view computes wrongly. Only a view that already has the query may keep it.
-pub const WRONG_VALUES: &str = "the values can be wrong";
+/// What the author of a derived view should know about the operators of its query.
+#[derive(Debug, Clone, Default, minicbor::Encode, minicbor::Decode)]
+pub struct QueryDoubts {
+    /// Warnings about SQL that often surprises.
+    #[n(0)]
+    pub pitfalls: BTreeSet<String>,
+    /// The names of which a subquery has several columns, one of which it compares with the outer query.
+    #[n(1)]
+    pub confused_names: BTreeSet<String>,
+    /// Whether a subquery compares two values that differ only in an operator with the outer query.
+    #[n(2)]
+    pub has_merged_keys: bool,
+}
 
 impl Derivation {
     pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
@@ -244,12 +255,12 @@ impl Derivation {
     }
 
     /// What the author should know about the operators of the query. Only [`SqlEngine::plan`] finds that.
-    pub fn warnings(&self) -> Vec<String> {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    pub fn warnings(&self) -> QueryDoubts {
+        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Sets [`Self::warnings`].
-    pub fn warn(&self, warnings: BTreeSet<String>) {
+    pub fn warn(&self, warnings: QueryDoubts) {
         *self.warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
     }
 

@@ -6,10 +6,10 @@ use arrow::{
     array::{ArrayRef, RecordBatch, RecordBatchOptions},
     datatypes::{Field, Schema},
 };
-use lineate_intake::{Notice, convert_keys, convert_request};
+use lineate_intake::{convert_keys, convert_request};
 use lineate_replica::{Error, Result};
 use lineate_segment::schema::EntityKeys;
-use lineate_types::{EntityKey, KeyValue, Name};
+use lineate_types::{EntityKey, KeyValue, Name, Notice};
 
 use crate::{
     hashed_keys::HashedKeys,

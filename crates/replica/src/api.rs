@@ -148,6 +148,8 @@ pub struct SourceStatus {
     pub doubt: Option<String>,
     /// What was left out, renamed or converted lately, and what causes lag.
     pub notices: Vec<String>,
+    /// Whether a notice names a field or a value of a condition that no message has had.
+    pub has_unmet_condition: bool,
     /// When its task last found that all of it is committed, if that has happened since the task began.
     pub caught_up_at: Option<TimestampUs>,
     /// When the newest file of a mirrored folder, or the newest version of a Delta table, was written.

@@ -17,7 +17,7 @@ use arrow::{
 };
 use lineate_segment::schema::arrow_field;
 use lineate_state::catalog::CheckedExpression;
-use lineate_types::{DataType, Revision};
+use lineate_types::{DataType, Notice, Revision};
 
 use crate::Result;
 
@@ -48,7 +48,7 @@ pub trait Expression: fmt::Debug + Send + Sync {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Review {
     /// One sentence for each operator that may not mean what it seems to. It names the alternative, but not the expression.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Notice>,
     /// Whether the latest revision could return another value or type than the first one, or refuses the expression.
     pub is_corrected: bool,
     /// If the values of the revisions only differ in rare cases, these cases: "for NaN or -0.0".

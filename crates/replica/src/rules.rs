@@ -13,14 +13,14 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::{Schema, SchemaRef},
 };
-use lineate_intake::{Notice, NoticeKind, values};
+use lineate_intake::values;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::{
     Catalog,
     watches::{Action, BROKEN_RULES, Rule},
 };
 use lineate_storage::catch_panic;
-use lineate_types::{DataType, Name, Revision, ViewDefinition, ViewId};
+use lineate_types::{DataType, Name, Notice, NoticeCode, Revision, ViewDefinition, ViewId};
 use parking_lot::Mutex;
 
 use crate::{
@@ -314,22 +314,17 @@ impl Rules {
     pub fn notices(&self, breaches: &Breaches, file: &str) -> Vec<Notice> {
         let notice = |breach: &Breach| {
             let (Rule { name, check, otherwise, .. }, first) = (breach.rule.as_ref(), breach.first());
-            let (kind, outcome) = match (otherwise, self.held_view()) {
-                (Action::Warn, _) => (NoticeKind::Broken, "written".to_owned()),
-                (_, Some(held)) => (NoticeKind::Held, format!("held in `{}`", held.name)),
-                (_, None) => (NoticeKind::Held, "held".to_owned()),
+            let (code, outcome) = match (otherwise, self.held_view()) {
+                (Action::Warn, _) => (NoticeCode::RuleBroken, "written".to_owned()),
+                (_, Some(held)) => (NoticeCode::RowsHeld, format!("held in `{}`", held.name)),
+                (_, None) => (NoticeCode::RowsHeld, "held".to_owned()),
             };
             let message =
                 format!("rows that break the rule `{name}` ({check}) are {outcome}, such as {first}");
-            Notice { kind, file: file.to_owned(), column: String::new(), message, rows: breach.rows }
+            Notice::new(code, message).in_file(file).with_cause(first).with_rows(breach.rows)
         };
-        let outdated = self.outdated.iter().cloned().map(|message| Notice {
-            kind: NoticeKind::Broken,
-            file: String::new(),
-            column: String::new(),
-            message,
-            rows: 0,
-        });
+        let outdated =
+            self.outdated.iter().cloned().map(|message| Notice::new(NoticeCode::Outdated, message));
         breaches.0.iter().map(notice).chain(outdated).collect()
     }
 

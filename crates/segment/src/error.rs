@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind, Hash, KeyError};
+use lineate_types::{Action, ErrorCode, ErrorKind, ErrorReason, HasKind, Hash, KeyError, Phrase};
 
 /// A result of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -37,7 +37,7 @@ pub enum Error {
         /// Where it was expected: a view version, a spine, a struct.
         owner: String,
         /// "did you mean" with the nearest name, or empty.
-        hint: String,
+        hint: Phrase,
     },
     /// A foreign table has no such column.
     #[error("column `{column}` ({expected}) of {owner} is missing{hint}")]
@@ -49,7 +49,7 @@ pub enum Error {
         /// What it belongs to: a view version, a spine, a struct.
         owner: String,
         /// Advice that begins with a semicolon, such as "did you mean" with the nearest existing name; or empty.
-        hint: String,
+        hint: Phrase,
         /// `MissingColumn`, or what is missing if it is something special.
         code: ErrorCode,
     },
@@ -63,7 +63,7 @@ pub enum Error {
         /// The column.
         column: String,
         /// "did you mean" with the nearest existing name, or empty.
-        hint: String,
+        hint: Phrase,
     },
     /// The type of a foreign column cannot be converted without loss.
     #[error("column `{column}`: {why}")]
@@ -71,7 +71,7 @@ pub enum Error {
         /// The column, with the path inside it.
         column: String,
         /// What was expected and what was found.
-        why: String,
+        why: Phrase,
     },
     /// A foreign value cannot be converted without loss.
     #[error("{place}, column `{column}`: {why}")]
@@ -81,11 +81,30 @@ pub enum Error {
         /// The column, with the path inside it.
         column: String,
         /// The problem, and what is expected.
-        why: String,
+        why: Phrase,
+    },
+    /// A foreign row lacks a key, its time, or the id of the event that it deletes.
+    #[error("{place}, column `{column}`: must not be null{hint}")]
+    NullValue {
+        /// The row or line, counted from 1.
+        place: String,
+        /// The column.
+        column: String,
+        /// How the sentence goes on, with its punctuation; or empty.
+        hint: Phrase,
     },
     /// A foreign file or stream cannot be read.
     #[error("{0}")]
-    Format(String),
+    Format(Phrase),
+    /// A line or an object of a foreign text file exceeds the limit.
+    #[error("{0}")]
+    LineTooLong(String),
+    /// No definition can be inferred from foreign files.
+    #[error("{0}")]
+    NoDefinition(Phrase),
+    /// No definition can be inferred from foreign files, because no column has the time of its row.
+    #[error("{0}")]
+    NoTime(Phrase),
     /// A foreign file is invalid.
     #[error("{file}: {cause}")]
     InFile {
@@ -116,7 +135,11 @@ impl HasKind for Error {
             | Self::MissingField { .. }
             | Self::ColumnType { .. }
             | Self::Value { .. }
-            | Self::Format(_) => ErrorKind::Invalid,
+            | Self::NullValue { .. }
+            | Self::Format(_)
+            | Self::LineTooLong(_)
+            | Self::NoDefinition(_)
+            | Self::NoTime(_) => ErrorKind::Invalid,
             Self::InFile { cause, .. } => cause.kind(),
             Self::LimitExceeded { .. } => ErrorKind::ResourceExhausted,
             Self::Corrupt { .. } => ErrorKind::Corrupt,
@@ -130,11 +153,31 @@ impl HasKind for Error {
             Self::MissingColumn { code, column, .. } => (*code, column),
             Self::MissingField { column, .. } => (ErrorCode::MissingColumn, column),
             Self::UnknownColumn { column, .. } => (ErrorCode::UnknownColumn, column),
-            Self::ColumnType { column, .. } | Self::Value { column, .. } => (ErrorCode::WrongType, column),
+            Self::ColumnType { column, .. } | Self::Value { column, .. } | Self::NullValue { column, .. } => {
+                (ErrorCode::WrongType, column)
+            }
             Self::InFile { cause, .. } => return cause.reason(),
+            Self::NoTime(_) => return Some(ErrorCode::NoTime.into()),
             _ => return None,
         };
         Some(ErrorReason { code, column: Some(column) })
+    }
+
+    fn actions(&self) -> Vec<Action> {
+        match self {
+            Self::UnknownColumn { hint: text, .. }
+            | Self::MissingColumn { hint: text, .. }
+            | Self::MissingField { hint: text, .. }
+            | Self::ColumnType { why: text, .. }
+            | Self::Value { why: text, .. }
+            | Self::NullValue { hint: text, .. }
+            | Self::Format(text)
+            | Self::NoDefinition(text)
+            | Self::NoTime(text) => text.actions().to_vec(),
+            Self::InFile { cause, .. } => cause.actions(),
+            Self::Storage(cause) => cause.actions(),
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -6,8 +6,8 @@ use arrow::array::RecordBatch;
 use futures::{Stream, StreamExt, stream};
 use lineate_intake::ForeignFile;
 use lineate_node::{
-    api::{Freshness, Notice, NoticeKind, OnProgress},
-    refresh::{ONLY_KEPT_ROWS, plan_queries},
+    api::{Freshness, OnProgress},
+    refresh::plan_queries,
 };
 use lineate_proto::{
     file_options, match_mode,
@@ -18,7 +18,7 @@ use lineate_proto::{
 };
 use lineate_state::catalog::{Revising, authored::Definitions};
 use lineate_training::{Preview, PreviewLabels, PreviewPlan};
-use lineate_types::{Name, limits};
+use lineate_types::{Name, Notice, NoticeCode, limits};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -44,7 +44,7 @@ struct Opened {
     preview: Preview,
     /// Without what only the preview knows.
     header: Header,
-    warnings: Vec<String>,
+    warnings: Vec<Notice>,
     /// Holds the permit, and keeps the work listed.
     progress: OnProgress,
 }
@@ -103,7 +103,9 @@ pub async fn run(
 /// Records the read, and opens the rows.
 async fn open(app: &App, plan: PreviewPlan, labels: PreviewLabels, progress: OnProgress) -> Result<Opened> {
     let header = header(&plan)?;
-    let warnings = [plan.warnings.clone(), datasets::warnings(plan.service(), labels.mode)].concat();
+    let mut warnings = plan.warnings.clone();
+    let of_mode = datasets::warnings(plan.service(), labels.mode).into_iter();
+    warnings.extend(of_mode.map(|message| Notice::new(NoticeCode::KnownLater, message)));
     // The service need not be applied, so it has no version.
     let service = &plan.service().service;
     let owners = plan.service().views.iter().map(|view| view.view.project.clone()).collect();
@@ -169,8 +171,8 @@ async fn plan(app: &App, request: PreviewRequest) -> Result<PreviewPlan> {
         blocking(move || Ok(PreviewPlan::new(&node, file, revising, service, &targets, read_point)?)).await?;
     for (view, warnings) in of_queries {
         // A preview needs the rows of a derived view, so the view is unchanged, and its plan leaves out this warning.
-        let warnings = warnings.into_iter().filter(|warning| !warning.starts_with(ONLY_KEPT_ROWS));
-        plan.warnings.extend(warnings.map(|warning| format!("view `{view}`: {warning}")));
+        let warnings = warnings.into_iter().filter(|warning| warning.code != NoticeCode::OnlyKeptRows);
+        plan.warnings.extend(warnings.map(|warning| warning.after(&format!("view `{view}`: "))));
     }
     Ok(plan)
 }
@@ -212,13 +214,7 @@ fn rows(app: &App, Opened { preview, header, warnings, progress }: Opened) -> Ev
             }
             Ok(())
         })?;
-        notices.extend(warnings.into_iter().map(|message| Notice {
-            kind: NoticeKind::Empty,
-            file: String::new(),
-            column: String::new(),
-            message,
-            rows: 0,
-        }));
+        notices.extend(warnings);
         Ok(send(event(Event::End(End { notices: messages::notices(notices) })))?)
     })
 }

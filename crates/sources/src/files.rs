@@ -12,7 +12,7 @@ use lineate_state::{
     catalog::sources::{Changes, Known},
     command::{KnownFile, SourceStep},
 };
-use lineate_types::{EventIdentity, Hash, TimestampUs};
+use lineate_types::{EventIdentity, HasKind, Hash, TimestampUs};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -438,7 +438,9 @@ async fn load(
             .load_files(files.iter().map(|one| one.file.clone()).collect(), &all.outcomes, step)
             .await
         {
-            Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => error.to_string(),
+            Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => {
+                error.phrase().in_view().to_string()
+            }
             outcome => {
                 outcome?;
                 let count = later.len().min(LEAST_AFTER_FAILURE.max(2 * files.len()));

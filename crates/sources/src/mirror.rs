@@ -14,7 +14,7 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{DurationUs, EventIdentity, Hash, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, HasKind, Hash, TimestampUs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -410,6 +410,6 @@ fn reason(error: Error, file: &SourceFile) -> Result<String, Failure> {
     if !SourceWriter::is_about_content(&error) {
         return Err(error.into());
     }
-    let text = error.to_string();
+    let text = error.phrase().in_view().to_string();
     Ok(text.strip_prefix(&format!("{}: ", file.name)).unwrap_or(&text).to_owned())
 }

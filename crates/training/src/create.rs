@@ -6,7 +6,7 @@ use lineate_intake::{ForeignFile, SpineIntake};
 use lineate_ledger::document::ContentHashes;
 use lineate_node::{
     Cancellation, NewBlobs, Node, ServicePlan,
-    api::{Notice, OnProgress, Progress, Versioned},
+    api::{OnProgress, Progress, Versioned},
     notice_of_erased, removed_rows,
 };
 use lineate_segment::segment::TimeRange;
@@ -15,7 +15,7 @@ use lineate_state::{
     command::{ColumnDraft, Command, CreateDataset, FileDraft, SourceDraft, ViewMatches},
 };
 use lineate_types::{
-    Hash, HistoryId, MatchMode, Name, Requester, RunRef, TimestampUs, VersionedName, limits,
+    Hash, HistoryId, MatchMode, Name, Notice, Requester, RunRef, TimestampUs, VersionedName, limits,
 };
 
 use crate::{
@@ -262,7 +262,7 @@ async fn make_of(
     let missing = missing_values(&worker.node.rows().read(), &worker.plan, &draft, &with_values, &unanswered);
     let subject = if parts.is_some() { "in the sample, " } else { "" };
     let of_values = missing.into_iter().chain(doubts);
-    noticed.extend(of_values.map(|one| Notice { message: format!("{subject}{}", one.message), ..one }));
+    noticed.extend(of_values.map(|notice| notice.after(subject)));
     parts.iter().try_for_each(|parts| parts.add_to(&mut draft, &worker.node, &read, &erased))?;
     if let Some((split, found)) = split.zip(draft.spine.split.as_ref()) {
         noticed.extend(split.empty_parts(found));

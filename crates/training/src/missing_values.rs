@@ -3,15 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::{
-    ServicePlan,
-    api::{Notice, NoticeKind},
-};
+use lineate_node::ServicePlan;
 use lineate_state::{
     command::CreateDataset,
     rows::{History, Rows},
 };
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{Action, Notice, NoticeCode, Phrase, TimestampUs, ViewDefinition, phrase};
 
 use crate::join::{Found, Join, Unanswered};
 
@@ -39,14 +36,20 @@ pub(crate) fn missing_values(
         let first = first_row(rows.history(view.read_history()), draft.snapshot);
         let alias = if of_view.alias == view.name { String::new() } else { format!(" as {}", of_view.alias) };
         let why = match (view.ttl, unanswered) {
-            (Some(ttl), _) if found.expired > 0 => format!(", and rows count for {ttl}"),
-            (_, Some(unanswered)) if first.is_some() => format!(", but {}", reason(*unanswered)),
-            _ => String::new(),
+            (Some(ttl), _) if found.expired > 0 => phrase!(", and rows count for {ttl}"),
+            (_, Some(unanswered)) if first.is_some() => {
+                phrase!(", but {reason}"; reason = reason(*unanswered))
+            }
+            _ => Phrase::default(),
         };
-        let first = first.unwrap_or_else(|| no_rows(view, rows.history(view.read_history())));
+        let first = first.map_or_else(|| no_rows(view, rows.history(view.read_history())), Phrase::from);
         let mode = draft.mode.unwrap_or(view.default_mode());
-        notices
-            .push(notice(format!("no label found a row of view {view}{alias} in mode {mode}; {first}{why}")));
+        let message = phrase!(
+            "no label found a row of view {view}{alias} in mode {mode}; {first}{why}";
+            first = first,
+            why = why
+        );
+        notices.push(Notice::new(NoticeCode::NoMatch, message));
         explained.extend(of_view.columns.iter().copied());
     }
     let features = plan.output.fields().iter().enumerate();
@@ -57,7 +60,10 @@ pub(crate) fn missing_values(
         let more = nulls.len().saturating_sub(NAMED_FEATURES);
         let more = if more == 0 { String::new() } else { format!(" and {more} more") };
         let named: Vec<String> = nulls.into_iter().take(NAMED_FEATURES).collect();
-        notices.push(notice(format!("features are null in all rows: {}{more}", named.join(", "))));
+        notices.push(Notice::new(
+            NoticeCode::FeaturesNull,
+            format!("features are null in all rows: {}{more}", named.join(", ")),
+        ));
     }
     notices
 }
@@ -83,7 +89,7 @@ pub(crate) fn empty_windows(
              expected more, check that the events are loaded, have the keys of the labels, and were known at their times",
             found.empty
         );
-        notice(message)
+ Notice::new(NoticeCode::NoMatch, message)
     });
     notices.collect()
 }
@@ -94,37 +100,42 @@ pub(crate) fn labels_ahead(ahead: u64, labels: u64, snapshot: TimestampUs) -> Op
         "{ahead} of {labels} labels lie after the snapshot of {snapshot}, so their features and windows lack the rows that arrive \
          until their times; leave these labels out, or create the training set with a later snapshot"
     );
-    (ahead > 0).then(|| notice(message))
-}
-
-fn notice(message: String) -> Notice {
-    Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 }
+    (ahead > 0).then(|| Notice::new(NoticeCode::LabelsAhead, message))
 }
 
 /// Says that the snapshot has no rows of a view, and how to load some if it has no later ones either.
-fn no_rows(view: &ViewDefinition, history: Option<&History>) -> String {
+fn no_rows(view: &ViewDefinition, history: Option<&History>) -> Phrase {
     let advice = match history.and_then(|history| history.sealed.values().next()) {
-        Some(_) => String::new(),
+        Some(_) => Phrase::default(),
         None if view.derived().is_some() => {
-            format!("; `lineate refresh {view}` computes them, with `--at` for a past time")
-        }
-        None if view.version > 1 => {
-            format!(
-                "; load some with `lineate ingest`, or those of earlier versions with `lineate fill {view}`"
+            phrase!(
+                "; {refresh} computes them, with {at} for a past time";
+                refresh = Action::refresh(view),
+                at = Action::option_at()
             )
         }
-        None => "; load some with `lineate ingest`".to_owned(),
+        None if view.version > 1 => {
+            phrase!(
+                "; load some with {ingest}, or those of earlier versions with {fill}";
+                ingest = Action::command_ingest(),
+                fill = Action::fill(view)
+            )
+        }
+        None => phrase!("; load some with {ingest}"; ingest = Action::command_ingest()),
     };
-    format!("the snapshot has no rows of it{advice}")
+    phrase!("the snapshot has no rows of it{advice}"; advice = advice)
 }
 
-fn reason(why: Unanswered) -> &'static str {
+fn reason(why: Unanswered) -> Phrase {
     match why {
         Unanswered::KnownLater => {
-            "rows for these labels were known only later (without a created time: from their load on); `--mode event` finds them"
+            phrase!(
+                "rows for these labels were known only later (without a created time: from their load on); {mode} finds them";
+                mode = Action::mode("event")
+            )
         }
-        Unanswered::BeforeRows => "the labels are from before the first rows of their keys",
-        Unanswered::OtherKeys => "it has no values for the keys of the labels",
+        Unanswered::BeforeRows => "the labels are from before the first rows of their keys".into(),
+        Unanswered::OtherKeys => "it has no values for the keys of the labels".into(),
     }
 }
 

@@ -6,11 +6,13 @@ use std::{collections::BTreeMap, fmt, pin::Pin, slice, sync::Arc};
 use lineate_intake::IntakeBatches;
 use lineate_node::{
     Cancellation, Node, ServicePlan, ViewPlan,
-    api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
+    api::{Freshness, OnProgress, Progress},
     refresh::{NeededRefreshes, due_views},
 };
 use lineate_state::catalog::Catalog;
-use lineate_types::{DurationUs, MatchMode, Name, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{
+    DurationUs, MatchMode, Name, Notice, NoticeCode, TimestampUs, VersionedName, ViewDefinition,
+};
 
 use crate::{Result, Targets, join::times_of, missing_refreshes::missing_refreshes, targets::TargetPlan};
 
@@ -169,13 +171,7 @@ impl ScheduledReads {
                 Catalog::view_title(view, &read.reader),
                 affected(read.missing.values().sum()),
             );
-            Some(Notice {
-                kind: NoticeKind::Empty,
-                file: String::new(),
-                column: String::new(),
-                message,
-                rows: 0,
-            })
+            Some(Notice::new(NoticeCode::MissingRefresh, message))
         };
         self.reads.iter().filter_map(notice).collect()
     }

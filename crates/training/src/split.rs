@@ -9,11 +9,12 @@ use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, StringArray},
     datatypes::{DataType, Field, Schema, TimestampMicrosecondType},
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_node::ServicePlan;
 use lineate_segment::{logical_hash::ColumnHasher, schema::EntityKeys};
 use lineate_state::command::{SpineDraft, SplitDraft};
-use lineate_types::{DurationUs, Hash, KeyType, Name, SPLIT_COLUMN, SPLIT_PARTS, TimestampUs};
+use lineate_types::{
+    DurationUs, Hash, KeyType, Name, Notice, NoticeCode, SPLIT_COLUMN, SPLIT_PARTS, TimestampUs,
+};
 
 use crate::{Error, Result, spine::StoredSpine};
 
@@ -126,12 +127,9 @@ impl Split {
             Self::Key { percents, .. } => percents.map(|percent| percent > 0),
         };
         let parts = SPLIT_PARTS.into_iter().zip(is_wanted).zip(found.rows);
-        let notice = |((part, _), _)| Notice {
-            kind: NoticeKind::Empty,
-            file: String::new(),
-            column: SPLIT_COLUMN.to_owned(),
-            message: format!("no label is in the part `{part}` of `{self}`"),
-            rows: 0,
+        let notice = |((part, _), _)| {
+            Notice::new(NoticeCode::EmptySplit, format!("no label is in the part `{part}` of `{self}`"))
+                .in_column(SPLIT_COLUMN)
         };
         parts.filter(|((_, is_wanted), rows)| *is_wanted && *rows == 0).map(notice).collect()
     }

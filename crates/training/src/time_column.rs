@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 
 use arrow::datatypes::DataType;
 use lineate_intake::{ForeignFile, columns_among};
-use lineate_node::{
-    ServicePlan,
-    api::{Notice, NoticeKind},
-};
-use lineate_types::{Action, FileOptions, Problem, phrase};
+use lineate_node::ServicePlan;
+use lineate_types::{Action, FileOptions, Notice, NoticeCode, Problem, phrase};
 
 use crate::{Result, columns::spine_intake};
 
@@ -59,15 +56,14 @@ pub(crate) fn choose(
             option = Action::option_time()
         )).into());
     }
-    let notice = Notice {
-        kind: NoticeKind::Renamed,
-        file: String::new(),
-        column: only.to_owned(),
-        message:
-            "named like the event time of a view, and taken as the time of each label; `--time` selects \
-                  another column"
-                .to_owned(),
-        rows: 0,
-    };
+    let notice = Notice::new(
+        NoticeCode::ColumnRenamed,
+        phrase!(
+            "named like the event time of a view, and taken as the time of each label; {time} selects \
+             another column";
+            time = Action::option_time()
+        ),
+    )
+    .in_column(only);
     Ok((only.to_owned(), Some(notice)))
 }

@@ -109,13 +109,15 @@ pub enum ErrorCode {
     Gate,
     /// Another process has opened the store.
     StoreInUse,
+    /// No definition can be inferred from some data, because no column has the time of its row.
+    NoTime,
     /// Files cannot be compared with a view, because it has events or derives its times. They can only be loaded whole.
     NotComparable,
 }
 
 impl ErrorCode {
     /// Every code, for tables and tests.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::MissingColumn,
         Self::MissingKey,
         Self::MissingRequestData,
@@ -131,6 +133,7 @@ impl ErrorCode {
         Self::NeedsWideQuotients,
         Self::Gate,
         Self::StoreInUse,
+        Self::NoTime,
         Self::NotComparable,
     ];
 
@@ -152,6 +155,7 @@ impl ErrorCode {
             Self::NeedsWideQuotients => "needs_wide_quotients",
             Self::Gate => "gate",
             Self::StoreInUse => "store_in_use",
+            Self::NoTime => "no_time",
             Self::NotComparable => "not_comparable",
         }
     }

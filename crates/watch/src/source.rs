@@ -23,9 +23,6 @@ const DRIFT: &str = "(drift)";
 const REJECTED: &str = "(rejected)";
 const DOUBT: &str = "(doubt)";
 
-/// How the notices begin that name a field or a value of a condition.
-const NEVER_MET: &str = "no message has had ";
-
 /// Fills in the result for the present.
 pub(crate) async fn run(
     node: &Node,
@@ -116,7 +113,7 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
             all.push("if an event moves to an erased second key, its earlier version can still count");
         }
     }
-    if status.notices.iter().any(|notice| notice.starts_with(NEVER_MET)) {
+    if status.has_unmet_condition {
         all.push("a condition may be misspelt, and `lineate source status` names what has never come");
     }
     all
@@ -269,6 +266,7 @@ mod tests {
             retrying_for: None,
             doubt: None,
             notices: Vec::new(),
+            has_unmet_condition: false,
             caught_up_at: None,
             modified_at: None,
         }

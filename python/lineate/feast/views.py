@@ -158,7 +158,7 @@ def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
     # `feast apply` has no question that could be answered.
     plan = store.apply(*as_stored(store, views, prefers_keys=True), *services, yes=True, quiet=True)
-    lacking = {change.name for change in plan.changes if _lacks_rows(change.consequences)}
+    lacking = {change.name for change in plan.changes if change._lacks_rows}
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
             _fill(store, view)
@@ -253,11 +253,6 @@ def _with_rules(store: Store, view: View) -> View:
     if isinstance(entity, Entity) and isinstance(stored.entity, Entity) and entity.keys == stored.entity.keys:
         entity = replace(entity, name=stored.entity.name, keys=stored.entity.keys)
     return replace(view, entity=entity, rules=stored.rules, fresh=stored.fresh, source=stored.source)
-
-
-def _lacks_rows(consequences: list[str]) -> bool:
-    """Whether a new version lacks rows of the previous one. After a change of the time to live, it has them all."""
-    return any(" starts empty: " in one or "only later versions have" in one for one in consequences)
 
 
 def define_services(store: Store, registry: Any, project: str) -> None:

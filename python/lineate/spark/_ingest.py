@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow as pa
 
-from .. import _notices, _patience, _wire
+from .. import _patience, _warnings, _wire
 from .._change import UPLOAD
 from .._client import warn
 from .._rows import arrow_chunks
@@ -89,7 +89,7 @@ def ingest(
         skipped = f"nothing was loaded: {report.view} has a load named `{once}` already"
         if rows_in_doubt:
             skipped = f"{report.view} has one load named `{once}`; an answer was lost, so it may be this one"
-        warn(_notices.merged(report.notices), [skipped] if report.already_loaded else report.warnings)
+        warn(_warnings.of_parts(report.notices), [skipped] if report.already_loaded else _warnings.advice_of(report))
         _log_readers(report.view, report.live_models)
         return _load_of(report, request.view)
     advice = "it keeps them for an hour, and while it leads; load a smaller frame, or compute it first with `persist`"

@@ -9,14 +9,13 @@ use arrow::{
     buffer::BooleanBuffer,
     datatypes::Field,
 };
-use lineate_intake::Notice;
 use lineate_replica::{
     ErasedEntities, Replica, Result,
     read::dating::{Dater, Edits, Sender, Sending},
     rules::{Breaches, Rules},
 };
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
-use lineate_types::{Hash, ViewDefinition};
+use lineate_types::{Hash, Notice, ViewDefinition};
 
 use super::{Dating, RuleCheck};
 use crate::{

@@ -138,6 +138,6 @@ fn notices(notices: &[Notice]) -> Value {
     let kind = |notice: &Notice| notice.kind().as_str_name().trim_start_matches("KIND_").to_lowercase();
     notices
         .iter()
-        .map(|one| json!({"kind": kind(one), "column": one.column, "message": one.message, "rows": one.rows}))
+        .map(|one| json!({"code": one.code, "kind": kind(one), "column": one.column, "message": one.message, "rows": one.rows}))
         .collect()
 }

@@ -106,7 +106,7 @@ pub(super) fn decimals(
         ArrowType::Decimal64(precision, scale) => within::<Decimal64Type>(array, precision, scale),
         ArrowType::Decimal128(precision, scale) => within::<Decimal128Type>(array, precision, scale),
         ArrowType::Decimal256(precision, scale) => within::<Decimal256Type>(array, precision, scale),
-        _ => Err(ConversionError::wrong_type(wanted, found)),
+        _ => Err(ConversionError::wrong_type(wanted, found.to_string())),
     }?;
     let converted = cast(&kept, to)?;
     check_same(array, &cast(&converted, found)?, wanted)?;
@@ -117,7 +117,7 @@ pub(super) fn decimals(
 /// casting, and may panic on such a value, even if it is behind a null.
 fn within<T: DecimalType>(array: &ArrayRef, precision: u8, scale: i8) -> Result<ArrayRef, ConversionError> {
     if scale < -T::MAX_SCALE {
-        return Err(ConversionError::wrong_type("decimals", array.data_type()));
+        return Err(ConversionError::wrong_type("decimals", array.data_type().to_string()));
     }
     let kept = array.as_primitive::<T>().null_if_overflow_precision(precision);
     Ok(Arc::new(kept.with_precision_and_scale(precision, scale)?))

@@ -6,10 +6,10 @@ use arrow::{
     datatypes::{DECIMAL256_MAX_PRECISION, DataType as ArrowType, Float32Type, Float64Type},
     util::display::{ArrayFormatter, FormatOptions},
 };
-use lineate_types::DataType;
+use lineate_types::{DataType, NoticeCode};
 
 use super::{ConversionError, ConversionOptions, casts};
-use crate::{NoticeKind, text::Builder};
+use crate::text::Builder;
 
 /// Converts numbers, booleans or text as their text would be. A float has the shortest digits that identify it.
 pub(super) fn converted(
@@ -47,7 +47,7 @@ pub(super) fn converted(
                 return Err(ConversionError::value(row, format!("{} does not fit {wanted}", text(row)?)));
             }
             let message = format_args!("numbers with too many digits rounded to the nearest {wanted}");
-            options.notices.add(NoticeKind::Converted, options.column, message);
+            options.notices.add(NoticeCode::Converted, options.column, message);
             break;
         }
     }

@@ -15,7 +15,7 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field as ArrowField, Float32Type, Float64Type},
 };
 use lineate_segment::schema::{arrow_field, arrow_type, entries_field, entries_fields, struct_fields};
-use lineate_types::{DataType, Field, limits};
+use lineate_types::{DataType, Field, limits, phrase};
 
 use super::{ConversionError, ConversionOptions, convert, layouts::check_total, unpack};
 use crate::{
@@ -45,7 +45,7 @@ pub(super) fn vectors(
     if let ArrowType::FixedSizeList(_, found) = array.data_type()
         && u32::try_from(*found) != Ok(length)
     {
-        return Err(ConversionError::wrong_type(wanted, array.data_type()));
+        return Err(ConversionError::wrong_type(wanted, array.data_type().to_string()));
     }
     let lists = Lists::of(array, &wanted)?;
     for (row, found) in lists.offsets.lengths().enumerate() {
@@ -140,7 +140,7 @@ pub(super) fn structs(
     if let Some(extra) = unknown
         .find(|name| !dialect.leaves_out_field(options.notices, options.column, name, absent.is_empty()))
     {
-        let why = format!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
+        let why = phrase!("field {} is not in {}{}", excerpt(extra), expected(), hint(extra, wanted.clone()));
         return Err(ConversionError::Type { path: String::new(), why });
     }
     if !renamed.is_empty() {

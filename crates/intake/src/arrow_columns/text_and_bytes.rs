@@ -7,7 +7,7 @@ use arrow::{
     compute::cast,
     datatypes::DataType as ArrowType,
 };
-use lineate_types::limits;
+use lineate_types::{limits, phrase};
 
 use super::{ConversionError, layouts::check_total, type_name};
 use crate::text::value;
@@ -41,7 +41,7 @@ pub(super) fn uuids(array: &ArrayRef) -> Result<ArrayRef, ConversionError> {
             parse_uuids(values.as_binary::<i32>().iter(), |value| {
                 value
                     .try_into()
-                    .map_err(|_| format!("expected the 16 bytes of a uuid, found {}", value.len()))
+                    .map_err(|_| phrase!("expected the 16 bytes of a uuid, found {}", value.len()))
             })
         }
         found if found.is_string() => {
@@ -54,7 +54,7 @@ pub(super) fn uuids(array: &ArrayRef) -> Result<ArrayRef, ConversionError> {
 
 fn parse_uuids<V>(
     values: impl ExactSizeIterator<Item = Option<V>>,
-    parse: impl Fn(V) -> Result<[u8; 16], String>,
+    parse: impl Fn(V) -> value::Parsed<[u8; 16]>,
 ) -> Result<ArrayRef, ConversionError> {
     let mut uuids = FixedSizeBinaryBuilder::with_capacity(values.len(), 16);
     for (index, value) in values.enumerate() {

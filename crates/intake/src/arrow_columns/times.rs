@@ -10,7 +10,7 @@ use arrow::{
     },
 };
 use chrono::{DateTime, NaiveTime};
-use lineate_types::{DataType, Zone};
+use lineate_types::{Action, DataType, Zone, phrase};
 
 use super::{
     ConversionError, ConversionOptions,
@@ -39,8 +39,12 @@ pub(super) fn timestamps(
     match array.data_type() {
         ArrowType::Timestamp(_, None) if !options.naive_times_are_utc => Err(ConversionError::wrong_type(
             "timestamps with a time zone",
-            "timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they \
-             are UTC, set `naive_times: utc` in the view; for another zone, say `--time-zone`",
+            phrase!(
+                "timestamps without one; give them their zone, in pandas with `.dt.tz_localize(...)`; only if they \
+                 are UTC, set {set_naive_times} in the view; for another zone, say {time_zone}";
+                set_naive_times = Action::define("naive_times", "utc"),
+                time_zone = Action::option_time_zone()
+            ),
         )),
         ArrowType::Timestamp(unit, zone) => {
             if zone.is_none() {
@@ -52,7 +56,10 @@ pub(super) fn timestamps(
         ArrowType::Date32 | ArrowType::Date64 if !options.naive_times_are_utc => {
             Err(ConversionError::wrong_type(
                 "timestamps with a time zone",
-                "dates; set `naive_times: utc` in the view to read them as 00:00 UTC",
+                phrase!(
+                    "dates; set {set_naive_times} in the view to read them as 00:00 UTC";
+                    set_naive_times = Action::define("naive_times", "utc")
+                ),
             ))
         }
         ArrowType::Date32 | ArrowType::Date64 => {

@@ -8,12 +8,12 @@ use arrow::{
     datatypes::{DataType as ArrowType, Float64Type},
 };
 use lineate_segment::schema::arrow_type;
-use lineate_types::DataType;
+use lineate_types::{DataType, NoticeCode};
 use serde_json::value::RawValue;
 
 use super::{ConversionError, ConversionOptions, casts, convert};
 use crate::{
-    NoticeKind, keys,
+    keys,
     text::{Builder, Json, NAN_IS_KEPT},
 };
 
@@ -78,7 +78,7 @@ fn floats(
     let is_nan = BooleanArray::from_unary(doubles.as_primitive::<Float64Type>(), f64::is_nan);
     if matches!(wanted, DataType::Float32 | DataType::Float64) {
         if is_nan.true_count() > 0 {
-            options.notices.add(NoticeKind::Converted, options.column, NAN_IS_KEPT);
+            options.notices.add(NoticeCode::NanKept, options.column, NAN_IS_KEPT);
         }
         return convert(values, wanted, options);
     }

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 
+use lineate_types::phrase;
 use zip::{ZipArchive, result::ZipError};
 
 use super::{ForeignFile, Stream, handle::FileReader, pipe::piped, unpacking::check_unpacked, unreadable};
@@ -43,7 +44,7 @@ pub(super) fn content(file: &ForeignFile) -> Result<Content> {
         return Ok(Content::Workbook);
     }
     if has(|path| ["xl/workbook.bin", "meta-inf/manifest.xml"].contains(&path)) {
-        return Err(Error::Format(format!("the file is {OTHER_WORKBOOK}")));
+        return Err(Error::Format(phrase!("the file is {OTHER_WORKBOOK}")));
     }
     let files: Vec<&Entry> = entries.iter().filter(|entry| !entry.is_hidden()).collect();
     let tables: Vec<&Entry> = files.iter().copied().filter(|entry| !entry.is_document()).collect();
@@ -139,7 +140,7 @@ pub(super) fn read_part(file: &ForeignFile, end: &str, most: usize) -> Result<Ve
 }
 
 fn damaged(cause: ZipError) -> Error {
-    Error::Format(format!("the zip archive or workbook is truncated or damaged: {cause}"))
+    Error::Format(phrase!("the zip archive or workbook is truncated or damaged: {cause}"))
 }
 
 fn not_one(tables: &[&Entry]) -> Error {
@@ -147,7 +148,7 @@ fn not_one(tables: &[&Entry]) -> Error {
         return Error::Format("the zip archive has no file with data".into());
     }
     let names: Vec<String> = tables.iter().take(LISTED).map(|entry| excerpt(&entry.name)).collect();
-    Error::Format(format!(
+    Error::Format(phrase!(
         "the zip archive has {} files, such as {}; unpack it, and name the directory or some of its files",
         tables.len(),
         names.join(", ")

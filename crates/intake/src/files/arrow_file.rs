@@ -8,6 +8,7 @@ use arrow::{
 };
 use bytes::Bytes;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits, next_message};
+use lineate_types::phrase;
 
 use super::{ForeignFile, Losses, TypedBatches};
 use crate::{Error, Result};
@@ -32,7 +33,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
 }
 
 fn damaged(why: impl Into<String>) -> Error {
-    Error::Format(format!("the arrow file is damaged: {}", why.into()))
+    Error::Format(phrase!("the arrow file is damaged: {}", why.into()))
 }
 
 fn footer(file: &ForeignFile) -> Result<Bytes> {

@@ -3,6 +3,7 @@
 use arrow::array::RecordBatch;
 use bytes::Bytes;
 use lineate_segment::ipc::{IpcDecoder, IpcLimits, next_message};
+use lineate_types::phrase;
 
 use super::{ForeignFile, Losses, TypedBatches};
 use crate::{Error, Result};
@@ -34,7 +35,7 @@ impl Messages {
         *done = true;
         match file.bytes() - *offset {
             0 => Ok(None),
-            more => Err(Error::Format(format!("{more} bytes follow the end of the arrow stream"))),
+            more => Err(Error::Format(phrase!("{more} bytes follow the end of the arrow stream"))),
         }
     }
 }

@@ -14,7 +14,7 @@ use arrow_avro::{
     reader::{ReaderBuilder, read_header_info},
 };
 use lineate_storage::catch_panic;
-use lineate_types::limits;
+use lineate_types::{limits, phrase};
 
 use super::{
     ForeignFile, Losses, TypedBatches,
@@ -38,7 +38,7 @@ pub(super) fn open(file: &ForeignFile) -> Result<TypedBatches> {
     let header = guarded(|| Ok(read_header_info(start)?))?;
     let (codec, text) = guarded(|| Ok((header.compression()?, header.writer_schema()?.json_string)))?;
     let sizes =
-        Sizes::of(&text).map_err(|why| Error::Format(format!("the schema of the avro file {why}")))?;
+        Sizes::of(&text).map_err(|why| Error::Format(phrase!("the schema of the avro file {why}")))?;
     let plain_header = [
         MAGIC,
         &encoded(1),
@@ -117,7 +117,8 @@ impl Blocks {
             return Err(miscounted());
         }
         self.unpacked += block.len() as u64;
-        check_unpacked(self.unpacked, self.offset).map_err(|cause| Error::Format(cause.to_string()))?;
+        check_unpacked(self.unpacked, self.offset)
+            .map_err(|cause| Error::Format(cause.to_string().into()))?;
         data.extend_from_slice(&block);
         Ok(rows)
     }
@@ -183,11 +184,11 @@ fn decoded(bytes: &mut &[u8]) -> Option<u64> {
 fn guarded<T>(decode: impl FnOnce() -> std::result::Result<T, ArrowError>) -> Result<T> {
     let result = catch_panic(decode).and_then(|result| result.map_err(|cause| cause.to_string()));
     let shown = |why: String| why.chars().take(200).flat_map(char::escape_debug).collect::<String>();
-    result.map_err(|why| Error::Format(format!("the avro file is damaged or not supported: {}", shown(why))))
+    result.map_err(|why| Error::Format(phrase!("the avro file is damaged or not supported: {}", shown(why))))
 }
 
 fn damaged(why: impl std::fmt::Display) -> Error {
-    Error::Format(format!("the avro file is truncated or damaged: {why}"))
+    Error::Format(phrase!("the avro file is truncated or damaged: {why}"))
 }
 
 fn miscounted() -> Error {

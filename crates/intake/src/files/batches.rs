@@ -6,10 +6,10 @@ use std::{
 };
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use lineate_types::limits;
+use lineate_types::{Notice, NoticeCode, limits, phrase};
 
 use super::{ForeignBatches, ForeignFile, batch_sizer::BatchSizer};
-use crate::{Error, Notice, NoticeKind, Notices, Result, unpacked_bytes};
+use crate::{Error, Notices, Result, unpacked_bytes};
 
 /// An iterator over the rows of a foreign file as canonical batches, in file order. Batches are never empty. Errors
 /// contain the name of the file, and the iterator ends after the first one.
@@ -166,10 +166,11 @@ impl IntakeBatches {
         if self.row_bytes <= limit {
             return Ok(());
         }
-        Err(Error::Format(format!(
+        Err(Error::Format(phrase!(
             "its first {} rows use more than {limit} bytes of memory, the limit for a file of {bytes} bytes; \
              if the data is correct, {}",
-            self.rows, self.remedy
+            self.rows,
+            self.remedy
         )))
     }
 
@@ -186,7 +187,7 @@ impl IntakeBatches {
                 None if self.rows > 0 => return None,
                 None => match &self.notices {
                     Some(notices) => {
-                        notices.add(NoticeKind::Empty, "", "the file has no rows");
+                        notices.add(NoticeCode::NoRows, "", "the file has no rows");
                         return None;
                     }
                     None => return Some(Err(Error::Format("the file has no rows".into()))),

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use lineate_types::phrase;
+
 use super::{ForeignFile, Packing, archive::OTHER_WORKBOOK, avro};
 use crate::{Error, Result};
 
@@ -111,7 +113,7 @@ pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
         && file.bytes() <= HEAD as u64
         && head.trim_ascii().is_empty()
     {
-        return Err(Error::Format(format!(
+        return Err(Error::Format(phrase!(
             "the file is empty, which a `.{extension}` file never is, even without rows; its export has probably failed, so write it \
              again, or remove it"
         )));
@@ -125,7 +127,7 @@ pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
     };
     match packing.compression {
         None => Ok(typed),
-        Some(compression) => Err(Error::Format(format!(
+        Some(compression) => Err(Error::Format(phrase!(
             "the file is {} inside {}; decompress it first, since the format has compression of its own",
             if typed == FileFormat::Avro { "avro" } else { typed.family() },
             compression.name()
@@ -135,7 +137,7 @@ pub(super) fn format(file: &ForeignFile) -> Result<FileFormat> {
 
 fn format_of_text(head: &[u8]) -> Result<FileFormat> {
     if let Some(what) = refused(head) {
-        return Err(Error::Format(format!("the file is {what}")));
+        return Err(Error::Format(phrase!("the file is {what}")));
     }
     let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head).trim_ascii_start();
     match text {

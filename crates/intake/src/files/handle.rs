@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use lineate_os::FileExt;
+use lineate_types::phrase;
 
 use super::{FileFormat, HashedFile, detect};
 use crate::{Error, Result};
@@ -98,7 +99,7 @@ impl ForeignFile {
         if offset.checked_add(length as u64).is_none_or(|end| end > self.bytes()) {
             return Err(Error::Format("the file is truncated".into()));
         }
-        let unreadable = |cause: io::Error| Error::Format(format!("the file cannot be read: {cause}"));
+        let unreadable = |cause: io::Error| Error::Format(phrase!("the file cannot be read: {cause}"));
         match self.content.as_ref() {
             Content::Disk { file, .. } => {
                 let mut bytes = vec![0; length];
@@ -164,7 +165,7 @@ impl ForeignFile {
 fn open_regular(path: &Path, name: &str) -> Result<(File, u64)> {
     let failed = |cause: &dyn fmt::Display| Error::InFile {
         file: name.to_owned(),
-        cause: Box::new(Error::Format(format!("cannot be opened: {cause}"))),
+        cause: Box::new(Error::Format(phrase!("cannot be opened: {cause}"))),
     };
     let file = File::open(path).map_err(|cause| failed(&cause))?;
     let metadata = file.metadata().map_err(|cause| failed(&cause))?;

@@ -7,11 +7,10 @@ use std::sync::{
 };
 
 use arrow::array::RecordBatch;
+use lineate_types::phrase;
 
 use crate::{Error, Result};
 
-/// Why a key or an event time is refused.
-pub(crate) const NULL_REFUSAL: &str = "must not be null";
 /// How many batches are read after the refusal, only to count.
 const COUNTED_BATCHES: usize = 1_000;
 
@@ -31,16 +30,16 @@ impl MissingTimes {
         time_column: String,
     ) -> impl Iterator<Item = Result<RecordBatch>> {
         std::iter::from_fn(move || match batches.next()? {
-            Err(Error::Value { place, column, why }) if column == time_column && why == NULL_REFUSAL => {
+            Err(Error::NullValue { place, column, hint }) if column == time_column && hint.is_empty() => {
                 let bound = if read_to_end(&mut batches) { "" } else { "at least " };
                 let rows = match self.0.load(Ordering::Relaxed) {
                     1 => "1 row has".to_owned(),
                     rows => format!("{rows} rows have"),
                 };
-                let why = format!(
-                    "{why}; {bound}{rows} no event time; leave out such rows, as with `dropna(subset=\"{column}\")` in pandas"
+                let hint = phrase!(
+                    "; {bound}{rows} no event time; leave out such rows, as with `dropna(subset=\"{column}\")` in pandas"
                 );
-                Some(Err(Error::Value { place, column, why }))
+                Some(Err(Error::NullValue { place, column, hint }))
             }
             other => Some(other),
         })
@@ -49,7 +48,7 @@ impl MissingTimes {
 
 /// Whether a batch was refused for a null. Its reader is then at the next batch, and can go on.
 pub(crate) fn is_null_refusal(error: &Error) -> bool {
-    matches!(error, Error::Value { why, .. } if why.starts_with(NULL_REFUSAL))
+    matches!(error, Error::NullValue { .. })
 }
 
 /// Returns false if another error or the limit came first.

@@ -35,7 +35,7 @@ pub use table_identity::RowOrder;
 
 pub(super) use batches::ConvertedBatches;
 pub(super) use detect::spans_lines;
-pub(super) use missing_times::{MissingTimes, NULL_REFUSAL, is_null_refusal};
+pub(super) use missing_times::{MissingTimes, is_null_refusal};
 pub(super) use unpacking::{Packing, Stream, unreadable};
 pub(super) use workbook::{NEVER_CALCULATED, SHEET_BREAKS, SHEET_UNCALCULATED, Sheet};
 

@@ -13,7 +13,7 @@ use arrow::{
 use bytes::Bytes;
 use lineate_segment::{decoded_bytes::row_bytes, run::column_bytes};
 use lineate_storage::catch_panic;
-use lineate_types::limits;
+use lineate_types::{limits, phrase};
 use parquet::{
     arrow::arrow_reader::{
         ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder,
@@ -91,7 +91,7 @@ fn check_codecs(metadata: &ParquetMetaData) -> Result<()> {
         _ => None,
     };
     match columns.map(|column| column.compression()).find_map(odd) {
-        Some(codec) => Err(Error::Format(format!(
+        Some(codec) => Err(Error::Format(phrase!(
             "the parquet file is compressed with {codec}; write it with snappy, zstd, gzip, brotli or lz4"
         ))),
         None => Ok(()),
@@ -203,9 +203,10 @@ impl Batches {
                 }
                 // If the last pages of a column are missing, the decoder stops early and reports no error.
                 Ok(None) if self.rows != self.total_rows => {
-                    return Err(Error::Format(format!(
+                    return Err(Error::Format(phrase!(
                         "the parquet file is damaged: it declares {} rows, but has {}",
-                        self.total_rows, self.rows
+                        self.total_rows,
+                        self.rows
                     )));
                 }
                 Ok(None) => return Ok(None),
@@ -259,7 +260,7 @@ impl Damage for ArrowError {
 pub(super) fn guarded<T, E: Damage>(decode: impl FnOnce() -> std::result::Result<T, E>) -> Result<T> {
     match catch_panic(decode) {
         Ok(Ok(decoded)) => Ok(decoded),
-        Ok(Err(cause)) => Err(Error::Format(format!("the parquet file is damaged: {}", cause.why()))),
+        Ok(Err(cause)) => Err(Error::Format(phrase!("the parquet file is damaged: {}", cause.why()))),
         Err(_) => Err(Error::Format("the parquet file is damaged: it cannot be decoded".into())),
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType as ArrowType, FieldRef, IntervalUnit, Schema, TimeUnit};
-use lineate_types::limits;
+use lineate_types::{NoticeCode, limits};
 use parquet::{
     arrow::{
         ARROW_SCHEMA_META_KEY,
@@ -20,7 +20,7 @@ use parquet::{
 
 use super::{ForeignFile, parquet::guarded};
 use crate::{
-    Error, NoticeKind, Notices, Result,
+    Error, Notices, Result,
     leaf_types::{with_leaf_types, without_views},
 };
 
@@ -48,7 +48,7 @@ impl Losses {
     pub(crate) fn check<'a>(&self, mut read: impl Iterator<Item = &'a String>) -> Result<()> {
         let why = "its intervals have months, whose length varies; write them in days";
         let found = read.find(|column| self.months.contains(column));
-        found.map_or(Ok(()), |column| Err(Error::ColumnType { column: column.clone(), why: why.to_owned() }))
+        found.map_or(Ok(()), |column| Err(Error::ColumnType { column: column.clone(), why: why.into() }))
     }
 
     /// Adds the notices about times.
@@ -56,7 +56,7 @@ impl Losses {
         for column in &self.nanoseconds {
             let message =
                 "INT96 times rounded down to microseconds, because some are beyond the years 1677 to 2262";
-            notices.add(NoticeKind::Converted, column, message);
+            notices.add(NoticeCode::Converted, column, message);
         }
     }
 }

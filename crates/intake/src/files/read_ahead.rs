@@ -8,9 +8,10 @@ use std::{
 
 use arrow::array::RecordBatch;
 use lineate_segment::run::batch_bytes;
+use lineate_types::Notice;
 
 use super::IntakeBatches;
-use crate::{Error, Notice};
+use crate::Error;
 
 /// The places in each queue. With fewer, threads that share a processor often wait for each other.
 const PLACES: usize = 8;

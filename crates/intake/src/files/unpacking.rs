@@ -5,13 +5,13 @@ use std::io::{self, BufRead, BufReader, Read};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 use flate2::bufread::GzDecoder;
 use liblzma::{bufread::XzDecoder, stream};
-use lineate_types::{Hash, Hasher, limits};
+use lineate_types::{Hash, Hasher, NoticeCode, limits, phrase};
 
 use super::{
     ForeignFile,
     archive::{self, Content, Member},
 };
-use crate::{Error, NoticeKind, Notices, Result};
+use crate::{Error, Notices, Result};
 
 /// The size of buffers in bytes.
 const CHUNK: usize = 64 * 1024;
@@ -172,7 +172,7 @@ impl Packing {
         self.encoding.iter().for_each(|encoding| notices.record("encoding", encoding.name()));
         if matches!(self.compression, Some(Compression::Zip(member)) if member.has_documents) {
             notices.add(
-                NoticeKind::Ignored,
+                NoticeCode::PartIgnored,
                 "",
                 "the documents in the archive, such as a README, are left out",
             );
@@ -236,7 +236,7 @@ fn is_utf8(mut text: Stream) -> io::Result<bool> {
 
 /// The error about a stream that fails.
 pub(crate) fn unreadable(cause: &io::Error) -> Error {
-    Error::Format(format!("the text cannot be read: {cause}"))
+    Error::Format(phrase!("the text cannot be read: {cause}"))
 }
 
 /// Decompresses a file, up to a limit that grows with what has been read of it. So a large file that unpacks beyond it is refused as soon as a

@@ -4,13 +4,14 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::Array;
 use lineate_segment::schema::{DELETED_COLUMN, arrow_field};
-use lineate_types::{DataType, FileOptions};
+use lineate_types::{DataType, FileOptions, NoticeCode};
 
 use super::{ForeignFile, Packing, Sheet};
 use crate::{
-    Error, Intake, NoticeKind, Reading, Result,
+    Error, Intake, Reading, Result,
     dialect::{Change, Dialect},
     names::refuse_change_feed,
+    notices::ABSENT_FROM_FILE,
     partitions::Partition,
     rows::Column,
     survey::{Load, Matched, Survey},
@@ -116,7 +117,7 @@ impl Intake {
             column.in_path = Some(partition.column(&column.data_type, intake.options(&column.name))?);
             column.is_derived = true;
             let message = format_args!("taken from the names of directories, as `{}`", column.name);
-            intake.notices().add(NoticeKind::Renamed, &partition.name, message);
+            intake.notices().add(NoticeCode::ColumnRenamed, &partition.name, message);
         }
         Ok(intake.with_columns(columns))
     }
@@ -134,7 +135,7 @@ impl Intake {
                 if survey.file_has_column(&column.name, &wanted) {
                     return true;
                 }
-                self.notices().add(NoticeKind::Empty, &column.name, Self::ABSENT_FROM_FILE);
+                self.notices().add(NoticeCode::AbsentFromFile, &column.name, ABSENT_FROM_FILE);
             }
             survey.has_column(&column.name, &wanted)
                 || (dialect.allows_schema_changes && self.whole_file_may_lack(column, survey, &wanted))
@@ -195,7 +196,7 @@ impl Intake {
         if partitions.iter().any(|partition| partition.name == DELETED_COLUMN)
             && !names.iter().any(|name| name == DELETED_COLUMN)
         {
-            let why = "it is in the name of a directory; write it into the files".to_owned();
+            let why = "it is in the name of a directory; write it into the files".into();
             return Err(Error::ColumnType { column: DELETED_COLUMN.to_owned(), why });
         }
         let in_file = looking.positions(&names);

@@ -11,7 +11,7 @@ use std::{
 use calamine::{DataRef, Reader, SheetType, SheetVisible, Xlsx, XlsxCellReader, XlsxError};
 use chrono::NaiveTime;
 use lineate_storage::catch_panic;
-use lineate_types::limits;
+use lineate_types::{Action, Phrase, limits, phrase};
 
 use super::{
     ForeignFile, Packing, Stream, archive, handle::FileReader, pipe::piped, unpacking::check_unpacked,
@@ -346,7 +346,7 @@ fn write_text(line: &mut Vec<u8>, text: &str) {
 /// Runs the library, which can panic on a damaged file.
 fn guarded<T>(read: impl FnOnce() -> std::result::Result<T, XlsxError>) -> Result<T> {
     let result = catch_panic(read).and_then(|result| result.map_err(|cause| cause.to_string()));
-    result.map_err(|why| Error::Format(damaged(why)))
+    result.map_err(|why| Error::Format(damaged(why).into()))
 }
 
 fn damaged(cause: impl std::fmt::Display) -> String {
@@ -354,16 +354,16 @@ fn damaged(cause: impl std::fmt::Display) -> String {
 }
 
 fn too_large(what: &str, limit: usize, remedy: &str) -> Error {
-    Error::Format(format!("{what} has more than {} MiB, which is the limit; {remedy}", limit >> 20))
+    Error::Format(phrase!("{what} has more than {} MiB, which is the limit; {remedy}", limit >> 20))
 }
 
 /// The error that asks for one of these sheets.
 fn choose(problem: &str, sheets: &[&str]) -> Error {
     let option = |name: &&str| {
         let shown: String = name.chars().filter(|next| !next.is_control()).take(64).collect();
-        format!("`--sheet '{}'`", shown.replace('\'', r"'\''"))
+        Action::sheet(shown)
     };
-    let options: Vec<String> = sheets.iter().take(LISTED).map(option).collect();
-    let advice = if options.is_empty() { String::new() } else { format!("; say {}", options.join(" or ")) };
-    Error::Format(format!("the workbook {problem}{advice}"))
+    let options = Phrase::join(sheets.iter().take(LISTED).map(option), " or ");
+    let advice = if options.is_empty() { options } else { phrase!("; say {options}"; options = options) };
+    Error::Format(phrase!("the workbook {problem}{advice}"; advice = advice))
 }

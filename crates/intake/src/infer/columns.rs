@@ -10,7 +10,7 @@ use arrow::{
     },
 };
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_types::{DataType, Field, Name, limits};
+use lineate_types::{DataType, Field, Name, Phrase, limits, phrase};
 
 use super::{
     embeddings::Lists,
@@ -71,7 +71,7 @@ pub(super) struct Column {
     /// What makes it text although most of its values are numbers.
     pub(super) not_a_number: Option<String>,
     /// Why it is text although it looks like times or numbers, and what settles it.
-    pub(super) doubt: Option<String>,
+    pub(super) doubt: Option<Phrase>,
     /// The first line of a text file in which it has no value.
     pub(super) first_gap: Option<String>,
     pub(super) lists: Lists,
@@ -132,7 +132,7 @@ impl Column {
             (Found::Type(one), Found::Type(two)) => {
                 Found::Type(both(&one, &two).ok_or_else(|| Error::ColumnType {
                     column: self.name.clone(),
-                    why: format!("it is {two} here, and {one} in earlier files"),
+                    why: phrase!("it is {two} here, and {one} in earlier files"),
                 })?)
             }
             (left_out @ Found::LeftOut(_), _) | (_, left_out @ Found::LeftOut(_)) => left_out,
@@ -303,7 +303,7 @@ pub(super) fn check_count(columns: usize) -> Result<()> {
 
 /// The error about data that is too wide for a view.
 pub(super) fn too_many_features() -> Error {
-    Error::Invalid(format!(
+    Error::NoDefinition(phrase!(
         "the data has too many columns: a view has at most {} features; split them among several views, or join similar ones into a \
          list or a vector",
         limits::FEATURES_PER_VIEW
@@ -320,7 +320,7 @@ fn check_same(known: &[String], found: &[String]) -> Result<()> {
     let missing = known.iter().find(|(form, _)| !found.contains_key(*form));
     match missing.filter(|_| shared < found.len() && 3 * shared <= known.len() + found.len()) {
         None => Ok(()),
-        Some((_, name)) => Err(Error::Invalid(format!(
+        Some((_, name)) => Err(Error::NoDefinition(phrase!(
             "it has no column `{name}`, which the files before have; name only files of one view, which share most of their columns"
         ))),
     }

@@ -19,7 +19,7 @@ mod texts;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_types::{DataType, DurationUs, FileOptions, Name, Period, limits};
+use lineate_types::{DataType, DurationUs, FileOptions, Name, Period, Phrase, limits, phrase};
 
 use crate::{
     Error, ForeignFile, Result,
@@ -79,7 +79,7 @@ pub struct Findings {
     /// The options that were stated, and those that the files have shown.
     pub options: FileOptions,
     /// What the user should know, beside [`InferredColumn::not_a_number`].
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Phrase>,
     /// What tells the rows apart, if they are raw events.
     pub identity: Option<InferredIdentity>,
     /// Whether the rows are versions, each of which is valid until the next one.
@@ -220,7 +220,7 @@ fn infer_view(
     let is_column =
         |name: &&String| inferred.columns.iter().any(|column| column.source.eq_ignore_ascii_case(name));
     findings.warnings.extend(all.iter().filter(|name| !is_column(name)).map(|name| {
-        format!("the path has `{name}=` with the same value for all files, so it is left out; if the view has a feature `{name}`, loads take it from there")
+        phrase!("the path has `{name}=` with the same value for all files, so it is left out; if the view has a feature `{name}`, loads take it from there")
     }));
     Ok((inferred, findings))
 }
@@ -246,12 +246,12 @@ fn infer_partitioned(
     let (mut columns, spellings) = columns.finish()?;
     let options = dialect.stated.clone().or(&spellings.options());
     if columns.iter().all(|column| column.values == 0) {
-        return Err(Error::Invalid("there are no rows to find a definition for".into()));
+        return Err(Error::NoDefinition("there are no rows to find a definition for".into()));
     }
     if let Some(label) = &known.label {
         let at = position(&columns, label)?;
         if known.keys.contains(label) || known.event_time.as_ref() == Some(label) {
-            return Err(Error::Invalid(format!(
+            return Err(Error::NoDefinition(phrase!(
                 "`{label}` is the label, so it is neither a key nor the time"
             )));
         }
@@ -354,10 +354,10 @@ fn infer_partitioned(
     let is_text = |(_, inferred): &(&Column, &InferredColumn)| matches!(&inferred.role, Role::Key(of) | Role::Feature(of) if *of == DataType::String);
     let doubts = columns.iter().zip(&inferred).filter(is_text).filter_map(|(column, _)| {
         let doubt = column.doubt.as_ref().filter(|_| column.not_a_number.is_none())?;
-        Some(format!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name)))
+        Some(phrase!("column {} is text: {doubt}", crate::conversion_error::excerpt(&column.name); doubt = doubt))
     });
     let about_time = match &history {
-        Some(history) => history.warning(&columns),
+        Some(history) => history.warning(&columns).map(Phrase::from),
         None => roles::other_times(&columns, &chosen).filter(|_| known.event_time.is_none()),
     };
     let total_row = roles::total_row(&columns, &chosen).filter(|_| !counted.is_partial);
@@ -419,7 +419,7 @@ fn position(columns: &[Column], name: &str) -> Result<usize> {
         Error::UnknownColumn {
             column: name.to_owned(),
             owner: "the data".to_owned(),
-            hint: crate::conversion_error::hint(name, present),
+            hint: crate::conversion_error::hint(name, present).into(),
         }
     })
 }

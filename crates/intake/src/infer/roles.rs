@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use lineate_types::{DataType, KeyType};
+use lineate_types::{Action, DataType, HasKind, KeyType, Phrase, phrase};
 
 use super::{
     Known,
@@ -19,9 +19,6 @@ const MOST_KEYS: usize = 8;
 const MOST_ROWS_PER_ENTITY: u64 = 10;
 /// How errors begin if no key is found.
 const NO_KEY: &str = "no column says what a row is about";
-/// What to do if no key is found.
-const KEY_ADVICE: &str = "name the key with --key, or add one, in pandas `df[\"id\"] = df.index` if each row is about another \
-                          thing, or pass --no-key if all are about one";
 
 /// Columns that may be keys and times, by position.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,7 +81,7 @@ pub(super) fn candidates(
         keys => keys.iter().map(|name| position(columns, name)).collect::<Result<_>>()?,
     };
     if keys.is_empty() && has_keys {
-        return Err(Error::Invalid(format!("{NO_KEY}; {KEY_ADVICE}")));
+        return Err(Error::NoDefinition(phrase!("{NO_KEY}; {advice}"; advice = key_advice())));
     }
     Ok(Candidates { keys, ids, event_time: Some(event_time), created_time, end: None })
 }
@@ -104,9 +101,10 @@ pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<O
     columns.iter().try_for_each(|column| refuse_change_feed(&column.name))?;
     let is_reserved = |name: &str| names::has_word(name, "event") && crate::folded(name) == "eventtime";
     if let Some(Column { name, .. }) = columns.iter().find(|column| is_reserved(&column.name)) {
-        return Err(Error::Invalid(format!(
+        return Err(Error::NoDefinition(phrase!(
             "a view without times keeps the time of each write in `event_time`, so `{name}` cannot be a feature; name it with \
-             --time, or drop it from the data"
+             {time}, or drop it from the data";
+            time = Action::option_time()
         )));
     }
     let is_named = |at: &usize| columns.get(*at).is_some_and(|column| names::is_key(&column.name));
@@ -124,19 +122,21 @@ pub(super) fn timeless_candidates(columns: &[Column], known: &Known) -> Result<O
 
 /// Asks for the key of a table without times, given a column whose values are distinct.
 pub(super) fn unconfirmed_key(name: &str) -> Error {
-    Error::Invalid(format!(
-        "no column has the name of a key; if each row is about its `{name}`, name that column with --key; with one row for each \
-         key, the table needs no time (docs/time.md#tables-without-times)"
+    Error::NoDefinition(phrase!(
+        "no column has the name of a key; if each row is about its `{name}`, name that column with {key}; with one row for each \
+         key, the table needs no time (docs/time.md#tables-without-times)";
+        key = Action::option_key()
     ))
 }
 
 /// The error for a table that is said to have no times, if no key with one row each is found.
 pub(super) fn no_unique_key() -> Error {
-    Error::Invalid(
-        "a table without times needs one row for each key; name the columns that tell its rows apart with --key, or name its time \
-         with --time"
-            .into(),
-    )
+    Error::NoDefinition(phrase!(
+        "a table without times needs one row for each key; name the columns that tell its rows apart with {key}, or name its time \
+         with {time}";
+        key = Action::option_key(),
+        time = Action::option_time()
+    ))
 }
 
 /// The names of a column with dates and of the only one that has the time of day for each of them.
@@ -215,10 +215,12 @@ fn event_time(columns: &[Column]) -> Result<usize> {
         && names::suggests_length(&chosen.name)
         && let Some((_, real)) = usable().find(|(_, real)| has_real_times(real) || real.is_foreign_date)
     {
-        return Err(Error::Invalid(format!(
+        return Err(Error::NoDefinition(phrase!(
             "it is not clear which column says when its row happened: the numbers of `{}` may be durations, and `{}` may be another \
-             time; name the right column with --time",
-            chosen.name, real.name
+             time; name the right column with {time}",
+            chosen.name,
+            real.name;
+            time = Action::option_time()
         )));
     }
     for column in better() {
@@ -235,7 +237,7 @@ fn event_time(columns: &[Column]) -> Result<usize> {
 }
 
 /// Names the other columns that could be the event time, if the name of the chosen one leaves doubt.
-pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<String> {
+pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<Phrase> {
     const MOST_NAMED: usize = 5;
     let event_time = columns.get(chosen.event_time?)?;
     let name = &event_time.name;
@@ -259,25 +261,27 @@ pub(super) fn other_times(columns: &[Column], chosen: &Chosen) -> Option<String>
     let others = columns.iter().enumerate().filter(could_be).take(MOST_NAMED);
     let others: Vec<String> = others.map(|(_, column)| format!("`{}`", column.name)).collect();
     (!others.is_empty() && !names::is_event_time(name)).then(|| {
-        format!(
+        phrase!(
             "`{name}` is taken as the event time, but it could also be {}; labels see all values of a row from that time on, so \
-             name the right column with --time",
-            others.join(" or ")
+             name the right column with {time}",
+            others.join(" or ");
+            time = Action::option_time()
         )
     })
 }
 
 /// Warns if the last row of a table without times seems to be the total of the others.
-pub(super) fn total_row(columns: &[Column], chosen: &Chosen) -> Option<String> {
+pub(super) fn total_row(columns: &[Column], chosen: &Chosen) -> Option<Phrase> {
     let keys = || chosen.keys.iter().filter_map(|at| columns.get(*at));
     // A total without a key has its word in another column.
     let others = columns.iter().filter(|_| keys().any(|key| key.nulls > 0));
     let (name, total) =
         keys().chain(others).find_map(|column| Some((&column.name, column.total.as_ref()?)))?;
     chosen.event_time.is_none().then(|| {
-        format!(
-            "the last row has `{total}` in `{name}`; if it sums up the others, remove it, or say `--skip-footer 1` for a CSV file \
-             or a workbook"
+        phrase!(
+            "the last row has `{total}` in `{name}`; if it sums up the others, remove it, or say {skip_footer} for a CSV file \
+             or a workbook";
+            skip_footer = Action::skip_footer(1)
         )
     })
 }
@@ -348,7 +352,7 @@ pub(super) fn choose(
             _ => true,
         });
         return match wrong {
-            Some(column) => Err(Error::Invalid(format!("column `{}` cannot be a key", column.name))),
+            Some(column) => Err(Error::NoDefinition(phrase!("column `{}` cannot be a key", column.name))),
             None => chosen(keys),
         };
     }
@@ -389,18 +393,20 @@ fn with_key_advice(about_time: Error, columns: &[Column], known: &Known) -> Erro
         _ if !known.keys.is_empty() => return about_time,
         Some(column) if names::is_key(&column.name) => return about_time,
         Some(Column { name, .. }) => {
-            format!(
-                "no column has the name of a key; if `{name}` does not say what a row is about, {KEY_ADVICE}"
+            phrase!(
+                "no column has the name of a key; if `{name}` does not say what a row is about, {advice}";
+                advice = key_advice()
             )
         }
-        None => format!("{NO_KEY}; {KEY_ADVICE}"),
+        None => phrase!("{NO_KEY}; {advice}"; advice = key_advice()),
     };
-    Error::Invalid(format!("{about_time}; also, {about_key}"))
+    let both = Phrase::join([about_time.phrase(), about_key], "; also, ");
+    if matches!(about_time, Error::NoTime(_)) { Error::NoTime(both) } else { Error::NoDefinition(both) }
 }
 
 fn no_time(columns: &[Column]) -> Error {
     if let Some(Column { name, .. }) = columns.iter().find(|column| column.is_period) {
-        return Error::Invalid(format!("no column says when its row happened: `{name}` {PERIOD_ADVICE}"));
+        return Error::NoTime(phrase!("no column says when its row happened: `{name}` {PERIOD_ADVICE}"));
     }
     if let Some(column) = columns
         .iter()
@@ -415,9 +421,10 @@ fn no_time(columns: &[Column]) -> Error {
         |column: &&Column| column.is_type(&DataType::Int64) && column.name.eq_ignore_ascii_case("year");
     let has_month = columns.iter().any(|column| names::has_word(&column.name, "month"));
     if let Some(parts) = parts_of_time(columns) {
-        return Error::Invalid(format!(
+        return Error::NoTime(phrase!(
             "no column says when its row happened, but several do together; join them, in pandas `df[\"time\"] = \
-             pd.to_datetime({parts})`, or name another column with --time"
+             pd.to_datetime({parts})`, or name another column with {time}";
+            time = Action::option_time()
         ));
     }
     if let Some(column) =
@@ -425,15 +432,19 @@ fn no_time(columns: &[Column]) -> Error {
     {
         return text_for_time(column);
     }
-    Error::Invalid(match columns.iter().find(is_year).filter(|_| !has_month) {
-        Some(Column { name, .. }) => format!(
+    Error::NoTime(match columns.iter().find(is_year).filter(|_| !has_month) {
+        Some(Column { name, .. }) => phrase!(
             "no column says when its row happened: `{name}` is a number; convert it, in pandas `df[\"{name}\"] = \
-             pd.to_datetime(df[\"{name}\"], format=\"%Y\")`, or name another column with --time; if the table has one row \
-             for each key, such as a list of films, pass --no-time"
+             pd.to_datetime(df[\"{name}\"], format=\"%Y\")`, or name another column with {time}; if the table has one row \
+             for each key, such as a list of films, pass {no_time}";
+            time = Action::option_time(),
+            no_time = Action::option_no_time()
         ),
-        None => "no column says when its row happened; name it with --time; a table with one row for each key needs none \
-                 (docs/time.md#tables-without-times)"
-            .into(),
+        None => phrase!(
+            "no column says when its row happened; name it with {time}; a table with one row for each key needs none \
+             (docs/time.md#tables-without-times)";
+            time = Action::option_time()
+        ),
     })
 }
 
@@ -461,9 +472,11 @@ fn time_of_day(columns: &[Column]) -> Option<&Column> {
 fn day_without_time(day: &Column, rest: &Column) -> Error {
     if rest.is_time_of_day && rest.nulls == 0 {
         let (day, name) = (&day.name, &rest.name);
-        return Error::Invalid(format!(
-            "`{day}` says on which day a row happened, and `{name}` at what time; say `--date-and-time {day},{name}`, or name the day \
-             with --time if that is enough"
+        return Error::NoDefinition(phrase!(
+            "`{day}` says on which day a row happened, and `{name}` at what time; say {date_and_time}, or name the day \
+             with {time} if that is enough";
+            date_and_time = Action::date_and_time(format!("{day},{name}")),
+            time = Action::option_time()
         ));
     }
     let (day, name) = (&day.name, &rest.name);
@@ -471,44 +484,53 @@ fn day_without_time(day: &Column, rest: &Column) -> Error {
         true => format!("pd.to_datetime(df[\"{day}\"].astype(str) + \" \" + df[\"{name}\"])"),
         false => format!("pd.to_datetime(df[\"{day}\"]) + pd.to_timedelta(df[\"{name}\"], unit=\"h\")"),
     };
-    Error::Invalid(format!(
+    Error::NoDefinition(phrase!(
         "`{day}` says on which day a row happened, and `{name}` at what time; join them, in pandas \
-         `df[\"{day}\"] = {joined}`, or name the day with --time if that is enough"
+         `df[\"{day}\"] = {joined}`, or name the day with {time} if that is enough";
+        time = Action::option_time()
     ))
 }
 
 fn text_for_time(column: &Column) -> Error {
     let Column { name, .. } = column;
     if let Some(doubt) = &column.doubt {
-        return Error::Invalid(format!(
-            "no column says when its row happened: `{name}` is text, because {doubt}; or name another column with --time"
+        return Error::NoTime(phrase!(
+            "no column says when its row happened: `{name}` is text, because {doubt}; or name another column with {time}";
+            time = Action::option_time(),
+            doubt = doubt
         ));
     }
-    Error::Invalid(format!(
+    Error::NoTime(phrase!(
         "no column says when its row happened: the text of `{name}` is not like 2024-01-31 or 2024-01-31T12:00:00; \
-         state its `--time-format`, or convert it, in pandas `df[\"{name}\"] = pd.to_datetime(df[\"{name}\"])`, or name another column with --time"
+         state its {time_format}, or convert it, in pandas `df[\"{name}\"] = pd.to_datetime(df[\"{name}\"])`, or name another column with {time}";
+        time_format = Action::option_time_format(),
+        time = Action::option_time()
     ))
 }
 
 fn digits_for_time(column: &Column, date: DigitDate) -> Error {
     let Column { name, .. } = column;
-    Error::Invalid(format!(
-        "no column says when its row happened: the numbers of `{name}` look like {date}; {}, or name another column with --time",
-        date.advice(name)
+    Error::NoTime(phrase!(
+        "no column says when its row happened: the numbers of `{name}` look like {date}; {about_digits}, or name another column with {time}";
+        time = Action::option_time(),
+        about_digits = date.advice(name)
     ))
 }
 
 fn values_for_time(column: &Column) -> Error {
     let Column { name, .. } = column;
     if column.is_serial {
-        return Error::Invalid(format!(
+        return Error::NoTime(phrase!(
             "no column says when its row happened: `{name}` has numbers; if they are days as spreadsheets count them, say \
-             `--time-format excel`, or name another column with --time"
+             {time_format}, or name another column with {time}";
+            time_format = Action::unquoted_time_format("excel"),
+            time = Action::option_time()
         ));
     }
-    Error::Invalid(format!(
+    Error::NoDefinition(phrase!(
         "`{name}` seems to say when a row happened, but its values are not known to be times; convert it, in pandas `df[\"{name}\"] = \
-         pd.to_datetime(df[\"{name}\"], unit=\"s\", utc=True)` if they are seconds since 1970, or name another column with --time"
+         pd.to_datetime(df[\"{name}\"], unit=\"s\", utc=True)` if they are seconds since 1970, or name another column with {time}";
+        time = Action::option_time()
     ))
 }
 
@@ -516,12 +538,23 @@ fn time_with_gaps(column: &Column) -> Error {
     let Column { name, nulls, .. } = column;
     let rows = if *nulls == 1 { "1 row has".to_owned() } else { format!("{nulls} rows have") };
     let first = column.first_gap.as_ref().map_or(String::new(), |place| format!(", first in {place}"));
-    Error::Invalid(format!(
+    Error::NoDefinition(phrase!(
         "`{name}` seems to say when a row happened, but {rows} no value in it{first}; remove or complete them, or name another \
-         column with --time"
+         column with {time}";
+        time = Action::option_time()
     ))
 }
 
 fn no_key(why: &str) -> Error {
-    Error::Invalid(format!("{NO_KEY}: {why}; {KEY_ADVICE}"))
+    Error::NoDefinition(phrase!("{NO_KEY}: {why}; {advice}"; advice = key_advice()))
+}
+
+/// What to do if no key is found.
+fn key_advice() -> Phrase {
+    phrase!(
+        "name the key with {key}, or add one, in pandas `df[\"id\"] = df.index` if each row is about another \
+         thing, or pass {no_key} if all are about one";
+        key = Action::option_key(),
+        no_key = Action::option_no_key()
+    )
 }

@@ -12,7 +12,7 @@ use arrow::{
 use lineate_segment::schema::EntityKeys;
 use lineate_types::{
     DataType, DurationUs, EntityKey, Feature, FileOptions, HistoryId, KeyType, Name, Period, PeriodFinder,
-    TimestampUs, ViewDefinition, ViewId, Zone,
+    TimestampUs, ViewDefinition, ViewId, Zone, phrase,
 };
 
 use super::{
@@ -139,7 +139,7 @@ fn key_type_of(columns: &[Column], at: usize) -> Result<KeyType> {
     };
     KeyType::of(&data_type).ok_or_else(|| {
         let name = column.map(|column| column.name.as_str()).unwrap_or_default();
-        Error::Invalid(format!("column `{name}` cannot be a key"))
+        Error::NoDefinition(phrase!("column `{name}` cannot be a key"))
     })
 }
 
@@ -151,14 +151,14 @@ fn view(
     key_types: &[KeyType],
 ) -> Result<ViewDefinition> {
     let name =
-        |at: usize| names.get(at).cloned().ok_or_else(|| Error::Invalid("a column has no name".into()));
+        |at: usize| names.get(at).cloned().ok_or_else(|| Error::NoDefinition("a column has no name".into()));
     let source = |at: usize| columns.get(at).map(|column| column.name.clone()).unwrap_or_default();
     let candidate = |(at, key_type): (&usize, &KeyType)| Ok(Feature::new(name(*at)?, key_type.data_type()));
     let (event_time, created_time) = (candidates.event_time, candidates.created_time);
     let positions = candidates.counted();
     let used = positions.iter().copied().chain(event_time).chain(created_time).chain(candidates.end);
     let end = candidates.end.map(|at| Ok(Feature::new(name(at)?, DataType::Timestamp)));
-    let fixed = |text: &str| Name::new(text).map_err(|cause| Error::Invalid(cause.to_string()));
+    let fixed = |text: &str| Name::new(text).map_err(|cause| Error::NoDefinition(cause.to_string().into()));
     let mut sources = used.map(|at| Ok((name(at)?, source(at)))).collect::<Result<BTreeMap<_, _>>>()?;
     let event_time = match event_time {
         Some(at) => name(at)?,

@@ -1,6 +1,6 @@
 //! The columns of text files, and those in the names of directories. The values of all files count together.
 
-use lineate_types::{DataType, FileOptions};
+use lineate_types::{DataType, FileOptions, Phrase, phrase};
 
 use super::{
     columns::{Column, Found, KEY_TEXT_BYTES, check_count},
@@ -44,7 +44,7 @@ pub(super) struct Spellings {
     order: Shown<lineate_types::DateOrder>,
     mark: Shown<lineate_types::DecimalMark>,
     has_points: bool,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Phrase>,
 }
 
 impl Spellings {
@@ -191,7 +191,7 @@ pub(super) fn read(
     if let Some(layout) = layout {
         check_header(&names, layout.above + 1)?;
         found.separator.see(Some(layout.separator));
-        let warning = format!(
+        let warning = phrase!(
             "the header is in line {}; the title or comments above it are left out",
             layout.above + 1
         );
@@ -233,7 +233,7 @@ fn check_header(names: &[String], line: u64) -> Result<()> {
     if are_names(&names) || names.iter().any(is_named) || !names.iter().any(is_time) {
         return Ok(());
     }
-    Err(Error::Format(format!(
+    Err(Error::Format(phrase!(
         "line {line} is taken for the header, but it has values: {}; add a line with the names of the columns above it",
         excerpt(&names.join(","))
     )))

@@ -14,8 +14,9 @@ pub use json::in_json;
 pub(crate) use json::{JsonFlattener, in_text, is_document, note_unread_in_text};
 
 use lineate_segment::schema::DELETED_COLUMN;
+use lineate_types::NoticeCode;
 
-use crate::{Intake, NoticeKind, Notices, dialect::Change, names::are_alike, rows::Column};
+use crate::{Intake, Notices, dialect::Change, names::are_alike, rows::Column};
 
 /// The most unread nested fields that a reader notes. They must leave room for other notices.
 const UNREAD_FIELDS: usize = 64;
@@ -47,13 +48,13 @@ fn first_index(path: &str) -> Option<(usize, Option<&str>)> {
 /// Notes a nested field unless one of the paths reads it. The check of a source recognises renamed fields by that.
 fn note_if_unread(field: &str, paths: &[String], notices: &Notices) {
     if !paths.iter().any(|path| path == field || below(field, path).is_some()) {
-        notices.add(NoticeKind::Ignored, field, "not named by any `from`");
+        notices.add(NoticeCode::ColumnIgnored, field, "not named by any `from`");
     }
 }
 
 /// Notes that a map or a text of JSON lacks the field of a column. Their type cannot say which fields they should have.
 pub(crate) fn note_absent(column: &str, notices: &Notices) {
-    notices.add(NoticeKind::Empty, column, Change::Absent);
+    notices.add(NoticeCode::Absent, column, Change::Absent.message());
     notices.note_path(column, false);
 }
 

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime, TimeDelta};
+use lineate_types::{Action, Phrase, phrase};
 
 use super::times::Readings;
 
@@ -36,9 +37,12 @@ pub(crate) fn is_likely(text: &str) -> bool {
 }
 
 /// Says which option reads a text that [is likely](is_likely) a serial date. Other programs count days from 1960 or 1970.
-pub(crate) fn advice(text: &str) -> Option<String> {
+pub(crate) fn advice(text: &str) -> Option<Phrase> {
     let date = time(days(text).filter(|days| LIKELY.contains(days))?)?.date();
-    Some(format!("if it is {date}, as spreadsheets count days, say `--time-format excel`"))
+    Some(phrase!(
+        "if it is {date}, as spreadsheets count days, say {time_format}";
+        time_format = Action::unquoted_time_format("excel")
+    ))
 }
 
 fn days(text: &str) -> Option<f64> {

@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, FieldRef, Schema, SchemaRef, TimeUnit},
 };
 use lineate_segment::schema::arrow_field;
-use lineate_types::{FileOptions, limits};
+use lineate_types::{FileOptions, NoticeCode, limits, phrase};
 
 use super::SpineIntake;
 use crate::{
@@ -211,7 +211,7 @@ fn add_fields(common: &mut Vec<FieldRef>, of_file: &Schema) -> Result<()> {
         let (known, other) = (field.data_type(), found.map_or(field.data_type(), Field::data_type));
         let data_type = wider(known, other).ok_or_else(|| Error::ColumnType {
             column: field.name().clone(),
-            why: format!(
+            why: phrase!(
                 "it is {} here, and {} in earlier files; give it one type",
                 type_name(other),
                 type_name(known)
@@ -268,7 +268,7 @@ fn conform(
         Some(found) if !found.data_type().is_null() => {
             let wanted = type_name(field.data_type());
             let message = format_args!("has other types in some files, and is read as {wanted}");
-            intake.notices.add(crate::NoticeKind::Converted, field.name(), message);
+            intake.notices.add(NoticeCode::Converted, field.name(), message);
             let cast = unpack(found).and_then(|found| cast_exactly(&found, field.data_type(), wanted));
             cast.map_err(|error| error.of_column(field.name(), RowNumbers::From(first_row)))
         }

@@ -16,10 +16,10 @@ use lineate_segment::{
     logical_hash::logical_type_text,
     schema::{arrow_field, timestamp_type},
 };
-use lineate_types::{DataType, ErrorCode, FileOptions, KeyType};
+use lineate_types::{Action, DataType, ErrorCode, FileOptions, KeyType, NoticeCode, Phrase, phrase};
 
 use crate::{
-    Error, NoticeKind, Notices, Result,
+    Error, Notices, Result,
     arrow_columns::{ConversionOptions, convert_field},
     conversion_error::{ConversionError, RowNumbers, hint},
     date_and_time::join_batch,
@@ -191,11 +191,13 @@ impl SpineIntake {
             let Some(data_type) = self.wanted(name) else {
                 if is_row_index(name) {
                     let index = "the index of a data frame, which is left out";
-                    self.notices.add(NoticeKind::Ignored, name, index);
+                    self.notices.add(NoticeCode::ColumnIgnored, name, index);
                     continue;
                 }
-                logical_type_text(field)
-                    .map_err(|cause| Error::ColumnType { column: name.to_owned(), why: cause.to_string() })?;
+                logical_type_text(field).map_err(|cause| Error::ColumnType {
+                    column: name.to_owned(),
+                    why: cause.to_string().into(),
+                })?;
                 pandas_types::note_kept(field, &self.notices);
                 fields.push(field.clone());
                 columns.push(column.clone());
@@ -266,7 +268,7 @@ impl SpineIntake {
         let mut names = present.to_vec();
         for (wanted, other) in self.renamed(present) {
             self.notices.add(
-                NoticeKind::Renamed,
+                NoticeCode::ColumnRenamed,
                 other,
                 format_args!("taken as `{wanted}`, which is its name in the training set"),
             );
@@ -308,10 +310,10 @@ impl SpineIntake {
         let mut present = BTreeSet::new();
         for name in names.iter().copied() {
             if !present.insert(name) && !is_row_index(name) {
-                return Err(Error::Format(format!("column `{name}` occurs twice")));
+                return Err(Error::Format(phrase!("column `{name}` occurs twice")));
             }
             if self.outputs.contains(name) {
-                return Err(Error::Format(format!(
+                return Err(Error::Format(phrase!(
                     "column `{name}` of the spine has the same name as a column that the join adds; rename it"
                 )));
             }
@@ -323,7 +325,7 @@ impl SpineIntake {
                 owner: OWNER.to_owned(),
                 hint: match hint(missing, present) {
                     near if missing == self.time_column => time_hint(missing, &near, times),
-                    near => near,
+                    near => near.into(),
                 },
                 code: match () {
                     () if missing == self.time_column => ErrorCode::MissingColumn,
@@ -337,16 +339,22 @@ impl SpineIntake {
 }
 
 /// Says how to select the time of the labels. `near` suggests a column with a similar name, or is empty.
-fn time_hint(column: &str, near: &str, times: &[&str]) -> String {
+fn time_hint(column: &str, near: &str, times: &[&str]) -> Phrase {
     let mut named = times.iter().filter(|name| !is_row_index(name));
     match (named.next(), named.next()) {
         (Some(only), None) if near.is_empty() => {
-            format!("; it is the time of each label, and only `{only}` has times; select it with `--time`")
+            phrase!(
+                "; it is the time of each label, and only `{only}` has times; select it with {time}";
+                time = Action::option_time()
+            )
         }
-        (None, _) if near.is_empty() => format!(
+        (None, _) if near.is_empty() => phrase!(
             "; it is the time of each label, and no column is of a time type; convert one, or add one, in pandas \
              `df[\"{column}\"] = pd.Timestamp(\"2024-01-01\", tz=\"UTC\")`"
         ),
-        _ => format!("; it is the time of each label, select another column with `--time`{near}"),
+        _ => phrase!(
+            "; it is the time of each label, select another column with {time}{near}";
+            time = Action::option_time()
+        ),
     }
 }

@@ -13,7 +13,7 @@ use arrow::{
     datatypes::Field as ArrowField,
 };
 use lineate_segment::schema::{arrow_field, arrow_type, entries_field, entries_fields, struct_fields};
-use lineate_types::{DataType, Field, limits};
+use lineate_types::{DataType, Field, Phrase, limits};
 
 use super::options::TextOptions;
 use crate::{Error, Result, arrow_columns::ConversionOptions, null_size::null_bytes};
@@ -23,12 +23,18 @@ use crate::{Error, Result, arrow_columns::ConversionOptions, null_size::null_byt
 pub(crate) struct ValueError {
     /// The path inside the column, such as `.field` or `[3]`; empty for the column itself.
     pub path: String,
-    pub why: String,
+    pub why: Phrase,
+}
+
+impl From<Phrase> for ValueError {
+    fn from(why: Phrase) -> Self {
+        Self { path: String::new(), why }
+    }
 }
 
 impl From<String> for ValueError {
     fn from(why: String) -> Self {
-        Self { path: String::new(), why }
+        Phrase::from(why).into()
     }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::{ArrayRef, RecordBatch, new_null_array};
 use lineate_segment::schema::{DELETED_COLUMN, arrow_type};
-use lineate_types::{DataType, limits};
+use lineate_types::{Action, DataType, NoticeCode, Phrase, limits, phrase};
 
 use super::{
     Builder, Context, Doubt, Layout, Lines, Points, are_names, footer,
@@ -13,7 +13,7 @@ use super::{
     western::Charset,
 };
 use crate::{
-    Error, ForeignFile, Intake, NoticeKind, Notices, Result,
+    Error, ForeignFile, Intake, Notices, Result,
     conversion_error::{RowNumbers, excerpt},
     date_and_time::{DateAndTime, joined},
     dialect::{Change, Dialect},
@@ -59,7 +59,7 @@ impl CsvRecords {
                     "the sheet {} is read; the others have only one column",
                     excerpt(&found.name)
                 );
-                notices.add(NoticeKind::Ignored, "", message);
+                notices.add(NoticeCode::PartIgnored, "", message);
             }
         } else if let Some(encoding) = dialect.encoding {
             packing = packing.or_encoding(encoding, file)?;
@@ -75,7 +75,7 @@ impl CsvRecords {
         if !records.advance()? {
             let below =
                 dialect.stated.skip_rows.map(|lines| format!(" below the {lines} lines that are skipped"));
-            return Err(Error::Format(format!("the file is empty{}", below.unwrap_or_default())));
+            return Err(Error::Format(phrase!("the file is empty{}", below.unwrap_or_default())));
         }
         let header = records.current()?;
         // Like the index of a data frame, row names have an empty name.
@@ -147,7 +147,7 @@ impl CsvRecords {
 
     /// Adds the option for a footer to an error about a line, if that looks like one.
     pub(super) fn advised(&self, error: Error) -> Error {
-        footer::advised(error, &self.file, &self.dialect)
+        footer::advised(error, self.records.change().0, &self.file, &self.dialect)
     }
 
     /// Returns the next row.
@@ -173,7 +173,7 @@ impl CsvRecords {
         if !self.has_noted_escapes && self.records.may_have_escapes() {
             self.has_noted_escapes = true;
             let message = "backslashes outside quotes are kept as text; if they are escapes such as `\\n`, export CSV with quotes instead";
-            self.notices.add(NoticeKind::Converted, "", message);
+            self.notices.add(NoticeCode::DoubtfulValues, "", message);
         }
         if let Some(columns) = self.date_and_time.filter(|_| self.records.bytes().len() == self.header.len())
         {
@@ -185,14 +185,17 @@ impl CsvRecords {
         }
         let (line, fields, names) = (record.line, record.len(), self.header.len());
         let advice = match self.advice() {
-            _ if names > 1 && fields == 1 => {
-                record.fields().map(|(text, _)| format!("; the line is {}", excerpt(text))).collect()
-            }
+            _ if names > 1 && fields == 1 => record
+                .fields()
+                .map(|(text, _)| format!("; the line is {}", excerpt(text)))
+                .collect::<String>()
+                .into(),
             advice if line == self.header_line + 1 || names == 1 => advice,
-            _ => String::new(),
+            _ => Phrase::default(),
         };
-        Err(self.advised(Error::Format(format!(
-            "line {line} has {fields} fields; the header has {names}{advice}"
+        Err(self.advised(Error::Format(phrase!(
+            "line {line} has {fields} fields; the header has {names}{advice}";
+            advice = advice
         ))))
     }
 
@@ -260,24 +263,31 @@ impl CsvRecords {
         if !self.changes.contains(&change) {
             self.dialect
                 .change(&self.notices, "", change)
-                .map_err(|why| Error::Format(format!("line {line}: {why}")))?;
+                .map_err(|why| Error::Format(phrase!("line {line}: {why}"; why = why)))?;
             self.changes.push(change);
         }
         Ok(())
     }
 
     /// Says what was taken for the header, for an error that a wrong one would cause.
-    fn advice(&self) -> String {
+    fn advice(&self) -> Phrase {
         let names: Vec<&str> = self.header.iter().map(String::as_str).collect();
         let shown = excerpt(&names.join(&char::from(self.layout.separator).to_string()));
         let remedy = match names.len() {
             1 => {
-                "if the header is further down, say `--skip-rows`, and if something else separates its fields, `--separator`"
+                phrase!(
+                    "if the header is further down, say {skip_rows}, and if something else separates its fields, {separator}";
+                    skip_rows = Action::option_skip_rows(),
+                    separator = Action::option_separator()
+                )
             }
-            _ if are_names(&names) => "if the header is further down, say `--skip-rows`",
-            _ => "it has values, so add a line with the names of the columns above it",
+            _ if are_names(&names) => phrase!(
+                "if the header is further down, say {skip_rows}";
+                skip_rows = Action::option_skip_rows()
+            ),
+            _ => "it has values, so add a line with the names of the columns above it".into(),
         };
-        format!("; the header is line {}, {shown}: {remedy}", self.header_line)
+        phrase!("; the header is line {}, {shown}: {remedy}", self.header_line; remedy = remedy)
     }
 }
 
@@ -385,7 +395,7 @@ impl CsvTable {
             };
             match points.doubt(context).filter(|_| column.options.may_misread_points()) {
                 Some(Doubt::Refusal(why)) => return Err(Error::ColumnType { column: name.clone(), why }),
-                Some(Doubt::Notice(message)) => column.options.note(&message),
+                Some(Doubt::Notice(message)) => column.options.note(NoticeCode::DoubtfulMark, message),
                 None => {}
             }
         }

@@ -1,5 +1,7 @@
 //! Arrays, bytes and infinite times, as PostgreSQL and DuckDB write them to CSV.
 
+use lineate_types::phrase;
+
 use super::{
     builder::{Builder, Column, ValueError},
     value::{self, Parsed},
@@ -114,7 +116,7 @@ fn check_vector(items: &[Option<String>], length: u32) -> Parsed<()> {
         _ if items.iter().flatten().any(|item| item == "...") => Err(
             "NumPy has written `...` for the middle of the vector; save the table as Parquet, or convert the arrays with `.tolist()`".into(),
         ),
-        found if found != length as usize => Err(format!("expected {length} elements, found {found}")),
+        found if found != length as usize => Err(phrase!("expected {length} elements, found {found}")),
         _ if items.iter().any(|item| item.as_deref().is_none_or(str::is_empty)) => {
             Err("the elements of a vector must not be null".into())
         }

@@ -3,6 +3,8 @@
 //! A day has 24 hours. Months and years are refused, because they have no fixed length. The forms disagree about what a minus sign applies
 //! to, so no library for one of them can be used: `-1d12h` is minus 36 hours, but `-1 day, 12:00:00` of Python is minus 12.
 
+use lineate_types::phrase;
+
 use super::value::Parsed;
 use crate::conversion_error::excerpt;
 
@@ -66,12 +68,12 @@ pub(crate) fn duration(text: &str) -> Parsed<i64> {
         let found = excerpt(text);
         match fault {
             Fault::Form if text.parse::<f64>().is_ok_and(f64::is_finite) => {
-                format!("expected duration, found {found}; {UNIT_ADVICE}")
+                phrase!("expected duration, found {found}; {UNIT_ADVICE}")
             }
-            Fault::Form => format!("expected duration (such as 1d12h, PT1H30M or 02:03:04), found {found}"),
-            Fault::Calendar => format!("{found} has months or years, whose length varies; write it in days"),
-            Fault::TooFine => format!("{found} is finer than a microsecond; {ROUND_ADVICE}"),
-            Fault::TooLong => format!("{found} does not fit duration (64 bits of microseconds)"),
+            Fault::Form => phrase!("expected duration (such as 1d12h, PT1H30M or 02:03:04), found {found}"),
+            Fault::Calendar => phrase!("{found} has months or years, whose length varies; write it in days"),
+            Fault::TooFine => phrase!("{found} is finer than a microsecond; {ROUND_ADVICE}"),
+            Fault::TooLong => phrase!("{found} does not fit duration (64 bits of microseconds)"),
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Reads fields as people spell them. The plain spelling is tried first, so it costs nothing.
 
-use lineate_types::DecimalMark;
+use lineate_types::{Action, DecimalMark, Phrase, phrase};
 
 use super::{
     Layout,
@@ -14,10 +14,16 @@ use crate::{
     spelled::{money::Amount, numbers::Readings, words},
 };
 
-/// How an error about a text that may be null ends.
-pub(super) const NULL_ADVICE: &str = "; if it stands for a missing value, name it with `--null-text`";
 /// A spreadsheet shows 15 digits, and so all of a whole number below this one.
 const SHOWN_WHOLE: f64 = 1e15;
+
+/// How an error about a text that may be null ends.
+pub(super) fn null_advice() -> Phrase {
+    phrase!(
+        "; if it stands for a missing value, name it with {null_text}";
+        null_text = Action::option_null_text()
+    )
+}
 
 impl Builder {
     /// Appends a field of a file, whose layout says what its quotes mean.
@@ -159,8 +165,8 @@ impl Builder {
             return Ok(());
         }
         let may_be_null = !is_nested && text.chars().all(|next| !matches!(next, '1'..='9'));
-        let advice = if may_be_null { NULL_ADVICE } else { "" };
-        Err(ValueError { why: format!("{}{advice}", plain.why), ..plain })
+        let advice = if may_be_null { null_advice() } else { Phrase::default() };
+        Err(ValueError { why: phrase!("{why}{advice}"; why = &plain.why, advice = advice), ..plain })
     }
 
     fn push_null_for(&mut self, change: Change, text: &str) -> Result<(), ValueError> {
@@ -201,16 +207,19 @@ impl Builder {
         if number == text {
             let may_be_grouped = readings.is_ambiguous() && self.is_integer() == Some(true);
             let advice = if may_be_grouped {
-                "; if the point separates thousands, say `--decimal-mark comma`"
+                phrase!(
+                    "; if the point separates thousands, say {decimal_mark}";
+                    decimal_mark = Action::decimal_mark("comma")
+                )
             } else {
-                ""
+                Phrase::default()
             };
-            self.push_cell(number, false).map_err(|error| format!("{}{advice}", error.why))?;
+            self.push_cell(number, false).map_err(|error| Phrase::join([error.why, advice], ""))?;
             return Ok(true);
         }
         self.options.change(Change::Numbers(mark), text)?;
         let pushed = self.push_cell(number, false);
-        pushed.map_err(|error| format!("{}, which is written {}", error.why, excerpt(text)))?;
+        pushed.map_err(|error| phrase!("{why}, which is written {}", excerpt(text); why = error.why))?;
         Ok(true)
     }
 }

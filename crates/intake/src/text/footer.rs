@@ -2,7 +2,9 @@
 //!
 //! They are never left out without it, since a row can look like one.
 
-use super::{csv::CsvRecords, field::NULL_ADVICE};
+use lineate_types::{Action, HasKind, Phrase, phrase};
+
+use super::{csv::CsvRecords, field::null_advice};
 use crate::{
     Error, FileFormat, ForeignFile, Notices,
     dialect::Dialect,
@@ -36,44 +38,56 @@ const TOTALS: [&str; 24] = [
     "合計",
     "合计",
 ];
-const OPTION: &str = "--skip-footer";
 /// The most rows of a footer that is found.
 const MOST_ROWS: u32 = 20;
 /// The most files in which one is looked for.
 const MOST_FILES: usize = 3;
 
-/// Adds the advice to an error about a line, if that is in a footer.
-pub(super) fn advised(error: Error, file: &ForeignFile, dialect: &Dialect) -> Error {
-    let add = |why: &str, place: &str| {
-        let line = place.strip_prefix("line ")?.split(' ').next()?.parse().ok()?;
-        (!why.contains(OPTION)).then_some(())?;
-        Some(format!("{}; {}", why.trim_end_matches(NULL_ADVICE), footer_advice(file, dialect, line)?))
+/// Adds the advice to an error about a line, if that is in a footer. `last_read` is the line at which the reader has stopped.
+pub(super) fn advised(error: Error, last_read: u64, file: &ForeignFile, dialect: &Dialect) -> Error {
+    // An error can pass here twice on its way out.
+    let has_advice = error.actions().iter().any(|action| action.name() == Action::skip_footer(0).name());
+    let advice_at = |place: &str| footer_advice(file, dialect, place.strip_prefix("line ")?.parse().ok()?);
+    let advice = match &error {
+        _ if has_advice => None,
+        // Values are checked a batch at a time, so the reader may be further on.
+        Error::Value { place, .. } | Error::NullValue { place, .. } => advice_at(place),
+        Error::Format(_) => footer_advice(file, dialect, last_read),
+        _ => None,
     };
+    let Some(advice) = advice else { return error };
     match error {
         Error::Value { place, column, why } => {
-            Error::Value { why: add(&why, &place).unwrap_or(why), place, column }
+            // The word for a total stands for no missing value.
+            let why =
+                Phrase::with_actions(why.trim_end_matches(null_advice().as_str()), why.actions().to_vec());
+            Error::Value { place, column, why: Phrase::join([why, advice], "; ") }
         }
-        Error::Format(why) => Error::Format(add(&why, &why).unwrap_or(why)),
-        other => other,
+        Error::NullValue { place, column, hint } => {
+            Error::NullValue { place, column, hint: Phrase::join([hint, advice], "; ") }
+        }
+        other => Error::Format(Phrase::join([other.phrase(), advice], "; ")),
     }
 }
 
 /// Adds the advice to an error about whole columns, if one of the first files has a footer within so many lines.
 pub(crate) fn with_footer_advice(
-    error: Error,
+    mut error: Error,
     files: &[ForeignFile],
     dialect: &Dialect,
     lines: u64,
 ) -> Error {
-    let Error::Invalid(why) = error else { return error };
+    let (Error::NoDefinition(why) | Error::NoTime(why)) = &mut error else { return error };
     let of_file = |file: &ForeignFile| {
-        Some(format!("{why}; in {}, {}", file.name(), footer_advice(file, dialect, lines)?))
+        let advice = footer_advice(file, dialect, lines)?;
+        Some(phrase!("; in {}, {advice}", file.name(); advice = advice))
     };
-    Error::Invalid(files.iter().take(MOST_FILES).find_map(of_file).unwrap_or(why))
+    why.push(files.iter().take(MOST_FILES).find_map(of_file).unwrap_or_default());
+    error
 }
 
 /// Says how to leave out the footer of a file, if it has one that begins by this line.
-fn footer_advice(file: &ForeignFile, dialect: &Dialect, last_line: u64) -> Option<String> {
+fn footer_advice(file: &ForeignFile, dialect: &Dialect, last_line: u64) -> Option<Phrase> {
     (file.format().ok()? == FileFormat::Csv).then_some(())?;
     let mut dialect = dialect.for_looking();
     dialect.stated.skip_footer = None;
@@ -92,7 +106,10 @@ fn footer_advice(file: &ForeignFile, dialect: &Dialect, last_line: u64) -> Optio
         };
     }
     let (first, rows) = footer?;
-    Some(format!("if the table ends before the total or note in line {first}, say `{OPTION} {rows}`"))
+    Some(phrase!(
+        "if the table ends before the total or note in line {first}, say {skip_footer}";
+        skip_footer = Action::skip_footer(rows)
+    ))
 }
 
 /// Whether a text has only words for a total, as `Grand Total:` does and `Total Recall` does not.

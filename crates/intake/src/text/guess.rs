@@ -1,7 +1,7 @@
 //! Infers the types of text columns for a new view. The rules are less strict than those for spines, because a person
 //! reads the definition, and a load checks every value.
 
-use lineate_types::{DataType, DateOrder, DecimalMark};
+use lineate_types::{DataType, DateOrder, DecimalMark, Phrase};
 
 use super::{Cell, Points, duration::duration, infer::TypeInference, value};
 use crate::{
@@ -96,11 +96,11 @@ impl TextGuess {
     }
 
     /// Why it stays text, if that is unexpected.
-    pub(crate) fn doubt(&self) -> Option<String> {
+    pub(crate) fn doubt(&self) -> Option<Phrase> {
         let quoted = "its values are whole numbers in quotes, as BigQuery exports them; if they are numbers, make its type int64";
         self.types
             .doubt()
-            .or_else(|| (self.longest.is_some() && self.is_quoted_number).then(|| quoted.to_owned()))
+            .or_else(|| (self.longest.is_some() && self.is_quoted_number).then(|| quoted.into()))
     }
 
     /// Whether some of its times have no zone.

@@ -3,7 +3,7 @@
 //! A column only gets a type if that keeps all its values. So numbers with leading zeros, or with more digits than a float can represent,
 //! stay text. Words for missing values are null among numbers, times and bools, and text among other texts or by themselves.
 
-use lineate_types::{DataType, DateOrder, DecimalMark};
+use lineate_types::{Action, DataType, DateOrder, DecimalMark, Phrase, phrase};
 
 use super::{Cell, settling, time_fields::unknown_spelling, typed, value};
 use crate::{
@@ -256,34 +256,36 @@ impl TypeInference {
     }
 
     /// Why a column of what look like times, or of numbers with marks, stays text, and what settles it.
-    pub(crate) fn doubt(&self) -> Option<String> {
+    pub(crate) fn doubt(&self) -> Option<Phrase> {
         let Self { values, numbers, times, .. } = self;
         if *values == 0 || self.data_type() != DataType::String {
             return None;
         }
         if numbers.currency == Shown::Both && numbers.alike == *values {
-            return Some("its amounts have several currencies".to_owned());
+            return Some("its amounts have several currencies".into());
         }
         if let Some(other) = self.bools.other.as_ref().filter(|_| self.bools.are_most(*values)) {
-            return Some(format!(
-                "most of its values are booleans, but {} is not; if it stands for a missing value, name it with `--null-text`",
-                excerpt(other)
+            return Some(phrase!(
+                "most of its values are booleans, but {} is not; if it stands for a missing value, name it with {null_text}",
+                excerpt(other);
+                null_text = Action::option_null_text()
             ));
         }
         match (&times.other, &times.ambiguous, &numbers.ambiguous) {
-            (None, ..) if times.count == *values && times.order == Shown::Both => Some(
-                "some of its dates have the day first, and others or the stated order the month".to_owned(),
-            ),
+            (None, ..) if times.count == *values && times.order == Shown::Both => {
+                Some("some of its dates have the day first, and others or the stated order the month".into())
+            }
             (None, Some(date), _) if times.is_open() => Some(settling::open_order(date)),
-            (Some(other), ..) if 2 * times.count > *values => Some(format!(
-                "most of its values are times, but {} is not; if it stands for a missing value, name it with `--null-text`",
-                excerpt(other)
+            (Some(other), ..) if 2 * times.count > *values => Some(phrase!(
+                "most of its values are times, but {} is not; if it stands for a missing value, name it with {null_text}",
+                excerpt(other);
+                null_text = Action::option_null_text()
             )),
             (Some(other), ..) if is_like_date(other) => unknown_spelling(other)
-                .map(|advice| format!("{} is not read as a time; {advice}", excerpt(other))),
+                .map(|advice| phrase!("{} is not read as a time; {advice}", excerpt(other); advice = advice)),
             (.., Some(number)) if numbers.is_open(*values) => Some(settling::open_mark(number)),
             _ if numbers.has_comma && numbers.other.is_none() && numbers.alike == *values => {
-                Some("its numbers do not all have the same decimal mark, or not the stated one".to_owned())
+                Some("its numbers do not all have the same decimal mark, or not the stated one".into())
             }
             _ => None,
         }

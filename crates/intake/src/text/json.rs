@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
+use lineate_types::NoticeCode;
 use serde_json::value::RawValue;
 
 use super::{
@@ -68,7 +69,7 @@ impl Builder {
             Column::String(values) => values.append_value(string(text, "string")?),
             Column::Json(values) => {
                 if is_quoted_document(text) {
-                    options.note(QUOTED_DOCUMENT);
+                    options.note(NoticeCode::DoubtfulValues, QUOTED_DOCUMENT);
                 }
                 values.append_value(text);
             }

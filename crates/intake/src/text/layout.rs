@@ -4,7 +4,7 @@
 //! each is a comment, has another number of fields, or ends with empty ones as the title of a spreadsheet does. The search ends at the
 //! first line that looks like a row, so no row is taken for a title.
 
-use lineate_types::FileOptions;
+use lineate_types::{FileOptions, Phrase, phrase};
 
 use super::Lines;
 use crate::{
@@ -103,9 +103,9 @@ impl Layout {
     ///
     /// # Errors
     /// It is a formula of a sheet, and has no result.
-    pub(super) fn check_calculated(&self, text: &str, is_quoted: bool) -> std::result::Result<(), String> {
+    pub(super) fn check_calculated(&self, text: &str, is_quoted: bool) -> std::result::Result<(), Phrase> {
         if self.is_sheet && !is_quoted && text == SHEET_UNCALCULATED {
-            return Err(format!("its formula {NEVER_CALCULATED}"));
+            return Err(phrase!("its formula {NEVER_CALCULATED}"));
         }
         Ok(())
     }

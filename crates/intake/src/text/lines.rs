@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader};
 
+use lineate_types::{Action, phrase};
+
 use super::{Place, value};
 use crate::{
     Error, Result,
@@ -61,7 +63,7 @@ impl Lines {
             self.line.extend_from_slice(chunk.get(..taken).unwrap_or_default());
             self.text.consume(taken);
             value::check_line(self.line.len())
-                .map_err(|why| Error::Format(format!("line {number}: {why}")))?;
+                .map_err(|why| Error::LineTooLong(format!("line {number}: {why}")))?;
         }
         if self.line.is_empty() {
             return Ok(None);
@@ -90,14 +92,18 @@ impl std::fmt::Debug for Lines {
 /// # Errors
 /// The line is not valid UTF-8.
 pub(super) fn utf8(bytes: &[u8], line: u64) -> Result<&str> {
-    let advice = "; if all of it has another encoding, name that, such as `--encoding windows-1252`";
-    utf8_at(bytes, Place::line(line)).map_err(|error| Error::Format(format!("{error}{advice}")))
+    utf8_at(bytes, Place::line(line)).map_err(|error| {
+        Error::Format(phrase!(
+            "{error}; if all of it has another encoding, name that, such as {encoding}";
+            encoding = Action::encoding("windows-1252")
+        ))
+    })
 }
 
 /// Like [`utf8`], for a line or a row.
 pub(super) fn utf8_at(bytes: &[u8], place: Place) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(|cause| {
-        Error::Format(format!(
+        Error::Format(phrase!(
             "{place} is not valid UTF-8 at byte {}; save the file as UTF-8, in Excel as \"CSV UTF-8\"",
             cause.valid_up_to() + 1
         ))

@@ -8,7 +8,7 @@ use std::{
 
 use arrow::array::{ArrayRef, RecordBatch};
 use lineate_segment::schema::DELETED_COLUMN;
-use lineate_types::{DataType, limits};
+use lineate_types::{Action, DataType, Phrase, limits, phrase};
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -133,7 +133,7 @@ impl NdjsonTable {
                         return Err(Error::MissingField {
                             place: place.to_string(),
                             column: name.clone(),
-                            hint: format!("{of_deletion}{}", self.names.hint(at, name)),
+                            hint: phrase!("{of_deletion}{hint}"; hint = self.names.hint(at, name)),
                         });
                     }
                 }
@@ -218,7 +218,7 @@ impl Names {
         let twice =
             names.iter().zip(&found).find(|(_, column)| column.is_some_and(|column| !taken.insert(column)));
         if let Some((name, _)) = twice {
-            return Err(Error::Format(format!("{place}: field {} occurs twice", excerpt(name))));
+            return Err(Error::Format(phrase!("{place}: field {} occurs twice", excerpt(name))));
         }
         Ok(Fields(names.into_iter().zip(found).collect()))
     }
@@ -233,7 +233,8 @@ impl Names {
                 hint: hint(
                     name,
                     self.columns.iter().map(String::as_str).filter(|column| !names.contains(column)),
-                ),
+                )
+                .into(),
             })
         };
         names.iter().map(column).collect()
@@ -248,7 +249,7 @@ impl Names {
     }
 
     /// Suggests which field of the last object may belong to a missing column.
-    fn hint(&self, at: usize, column: &str) -> String {
+    fn hint(&self, at: usize, column: &str) -> Phrase {
         let fields = self.known.front().into_iter().flat_map(|fields| &fields.0);
         let left_out = fields.filter(|(_, column)| column.is_none());
         let left_out = left_out.map(|(name, _)| name.as_str()).collect();
@@ -256,11 +257,13 @@ impl Names {
             Some(intake) => {
                 let is_pushed = intake.dialect().rows_for_absent().is_none()
                     && intake.columns().get(at).is_some_and(|of| of.nullable);
-                let or_allow =
-                    if is_pushed { "; `--allow-absent` takes absent features as null" } else { "" };
-                format!("{}{or_allow}", intake.mapping_hint(column, left_out))
+                let mut hint = intake.mapping_hint(column, left_out);
+                if is_pushed {
+                    hint.push(phrase!("; {allow} takes absent features as null"; allow = Action::option_allow_absent()));
+                }
+                hint
             }
-            None => mapping_hint(column, left_out),
+            None => mapping_hint(column, false, left_out),
         }
     }
 }
@@ -320,7 +323,7 @@ pub(super) fn not_an_object(Object { text, place, .. }: Object<'_>, cause: &serd
         }
         false => format!("found {}", excerpt(text)),
     };
-    Error::Format(format!("{place}: expected one JSON object: {found}"))
+    Error::Format(phrase!("{place}: expected one JSON object: {found}"))
 }
 
 /// The canonical batches of a view from NDJSON.

@@ -5,6 +5,8 @@ use std::{
     io::{BufRead, BufReader},
 };
 
+use lineate_types::phrase;
+
 use super::{
     Json, Lines, TYPED_LINE,
     json::string,
@@ -141,9 +143,7 @@ impl Objects {
     pub(crate) fn next(&mut self) -> Result<Option<Object<'_>>> {
         let is_first = std::mem::take(&mut self.is_first);
         let place = self.source.advance().map_err(|cause| match cause {
-            Error::Format(why) if is_first && why.contains(value::TOO_LONG) => {
-                Error::Format(format!("{why}; {ORIENT}"))
-            }
+            Error::LineTooLong(why) if is_first => Error::LineTooLong(format!("{why}; {ORIENT}")),
             cause => cause,
         })?;
         let Some(place) = place else { return Ok(None) };
@@ -165,7 +165,7 @@ impl Objects {
         };
         let text = flattened(self.flattener.as_mut(), text, place)?;
         if is_first && is_table(text) {
-            return Err(Error::Format(format!(
+            return Err(Error::Format(phrase!(
                 "the file is one json document that holds a whole table; {ORIENT}"
             )));
         }
@@ -176,7 +176,7 @@ impl Objects {
 /// The same row with a field for each path.
 fn flattened<'a>(flattener: Option<&'a mut JsonFlattener>, text: &'a str, place: Place) -> Result<&'a str> {
     let Some(flattener) = flattener else { return Ok(text) };
-    flattener.apply(text.trim_ascii_end()).map_err(|why| Error::Format(format!("{place}: {why}")))
+    flattener.apply(text.trim_ascii_end()).map_err(|why| Error::Format(phrase!("{place}: {why}")))
 }
 
 impl Joining {
@@ -317,7 +317,7 @@ impl Elements {
             if chunk.is_empty() {
                 return match self.state {
                     Between::Start | Between::Outside if depth == 0 => Ok(false),
-                    _ => Err(Error::Format(format!(
+                    _ => Err(Error::Format(phrase!(
                         "row {row}: the json ends too early; the file may be truncated"
                     ))),
                 };
@@ -327,7 +327,7 @@ impl Elements {
                 taken += 1;
                 if depth == 0 {
                     self.state = self.state.after(byte).ok_or_else(|| {
-                        Error::Format(format!(
+                        Error::Format(phrase!(
                             "row {row}: expected one JSON object, found `{}`",
                             byte.escape_ascii()
                         ))
@@ -347,7 +347,7 @@ impl Elements {
             }
             self.text.consume(taken);
             value::check_line(self.element.len())
-                .map_err(|why| Error::Format(format!("row {row}: {why}")))?;
+                .map_err(|why| Error::LineTooLong(format!("row {row}: {why}")))?;
             if is_whole {
                 self.number = row;
                 return Ok(true);

@@ -2,6 +2,8 @@
 
 use std::{str::FromStr, sync::Arc};
 
+use lineate_types::{Action, NoticeCode, Phrase, phrase};
+
 use super::{
     Settled,
     database::ByteSpellings,
@@ -12,7 +14,7 @@ use crate::{
     conversion_error::excerpt,
     dialect::{Change, Dialect},
     epoch::{EpochColumn, EpochDates},
-    notices::{Conversion, NoticeKind, Notices},
+    notices::{Conversion, Notices},
     spelled::words,
 };
 
@@ -97,9 +99,13 @@ impl TextOptions {
             && let Some(null) = words::null_among_texts(text)
         {
             self.has_null_text = true;
-            self.note(&format!(
-                "`{null}` is kept as a text; if it stands for a missing value, say `--null-text '{null}'`"
-            ));
+            self.note(
+                NoticeCode::NullKeptAsText,
+                phrase!(
+                    "`{null}` is kept as a text; if it stands for a missing value, say {null_text}";
+                    null_text = Action::null_text(null)
+                ),
+            );
         }
     }
 
@@ -107,7 +113,11 @@ impl TextOptions {
     pub(super) fn note_empty_texts(&self) {
         if self.has_empty_text {
             self.note(
-                "`\"\"` is kept as an empty text; if it stands for a missing value, say `--null-text ''`",
+                NoticeCode::NullKeptAsText,
+                phrase!(
+                    "`\"\"` is kept as an empty text; if it stands for a missing value, say {null_text}";
+                    null_text = Action::null_text("")
+                ),
             );
         }
     }
@@ -119,8 +129,8 @@ impl TextOptions {
     }
 
     /// Adds a notice about how the column was read.
-    pub(super) fn note(&self, message: &str) {
-        self.notices.add(NoticeKind::Converted, &self.column, message);
+    pub(super) fn note(&self, code: NoticeCode, message: impl Into<Phrase>) {
+        self.notices.add(code, &self.column, message);
     }
 
     /// Notes a change that a text needs.
@@ -130,7 +140,7 @@ impl TextOptions {
     pub(super) fn change(&mut self, change: Change, text: &str) -> Parsed<()> {
         if !self.changes.contains(&change) {
             let noted = self.dialect.change(&self.notices, &self.column, change);
-            noted.map_err(|why| format!("found {}, and {why}", excerpt(text)))?;
+            noted.map_err(|why| phrase!("found {}, and {why}", excerpt(text); why = why))?;
             self.changes.push(change);
         }
         Ok(())

@@ -5,6 +5,8 @@
 
 use std::{collections::VecDeque, mem};
 
+use lineate_types::phrase;
+
 use super::{
     Layout,
     lines::{Lines, utf8},
@@ -137,7 +139,7 @@ impl Records {
         if self
             .charset
             .see(&self.fields.text)
-            .map_err(|why| Error::Format(format!("line {} {why}", self.line)))?
+            .map_err(|why| Error::Format(phrase!("line {} {why}", self.line; why = why)))?
         {
             self.fields.decode_western();
         }
@@ -173,7 +175,7 @@ impl Records {
             let Some((line, number)) = self.lines.next()? else {
                 return match state {
                     State::Start => Ok(false),
-                    _ => Err(Error::Format(format!(
+                    _ => Err(Error::Format(phrase!(
                         "line {}: a quoted field has no closing quote; the file may be truncated",
                         self.line
                     ))),
@@ -203,14 +205,14 @@ impl Records {
                 self.escapes = Escapes::Known(has_escapes(reopen, self.layout)?);
             }
             let split = self.fields.split(body, self.layout, &mut state, self.escapes.are_known());
-            split.map_err(|why| Error::Format(format!("line {number}: {why}")))?;
+            split.map_err(|why| Error::Format(phrase!("line {number}: {why}")))?;
             if state != State::Quoted {
                 break;
             }
             // Inside quotes, a line break is part of the value.
             self.fields.text.extend_from_slice(end);
             value::check_line(self.fields.text.len())
-                .map_err(|why| Error::Format(format!("line {}: {why}", self.line)))?;
+                .map_err(|why| Error::Format(phrase!("line {}: {why}", self.line)))?;
         }
         self.fields.trim(self.layout);
         self.width.get_or_insert(self.fields.spans.len() + usize::from(self.layout.has_row_names));

@@ -1,10 +1,9 @@
 //! Settles what a value leaves open: the decimal mark of a number, and the order of a date. A column has one of each in a file.
 
-use lineate_types::{DateOrder, DecimalMark};
+use lineate_types::{Action, DateOrder, DecimalMark, NoticeCode, Phrase, phrase};
 
 use super::{options::TextOptions, value::Parsed};
 use crate::{
-    NoticeKind,
     conversion_error::excerpt,
     spelled::{numbers, times},
 };
@@ -19,19 +18,23 @@ pub(crate) struct Settled {
 }
 
 /// Why a number such as `1,234` is refused or stays text.
-pub(crate) fn open_mark(text: &str) -> String {
-    format!(
-        "the mark in {} can separate thousands or begin a fraction, and no other value decides; say `--decimal-mark point` or \
-         `--decimal-mark comma`",
-        excerpt(text)
+pub(crate) fn open_mark(text: &str) -> Phrase {
+    phrase!(
+        "the mark in {} can separate thousands or begin a fraction, and no other value decides; say {point} or \
+         {comma}",
+        excerpt(text);
+        point = Action::decimal_mark("point"),
+        comma = Action::decimal_mark("comma")
     )
 }
 
 /// Why a date such as `03/04/2024` is refused or stays text.
-pub(crate) fn open_order(text: &str) -> String {
-    format!(
-        "{} can have the day or the month first, and no other value decides; say `--date-order dmy` or `--date-order mdy`",
-        excerpt(text)
+pub(crate) fn open_order(text: &str) -> Phrase {
+    phrase!(
+        "{} can have the day or the month first, and no other value decides; say {day_first} or {month_first}",
+        excerpt(text);
+        day_first = Action::date_order("dmy"),
+        month_first = Action::date_order("mdy")
     )
 }
 
@@ -66,9 +69,10 @@ impl TextOptions {
         };
         if let Some(other) = stated.or(settled.mark).filter(|other| *other != mark) {
             return Err(match stated {
-                Some(_) => format!(
-                    "{} has a decimal {mark}, but a {other} is stated (`--decimal-mark`)",
-                    excerpt(text)
+                Some(_) => phrase!(
+                    "{} has a decimal {mark}, but a {other} is stated ({decimal_mark})",
+                    excerpt(text);
+                    decimal_mark = Action::option_decimal_mark()
                 ),
                 None => mixed_marks(text, mark),
             });
@@ -121,9 +125,12 @@ impl TextOptions {
                 None => None,
             };
             if found.is_none() && survey.is_some_and(|survey| survey.is_beside_commas(&self.column)) {
-                let why = "read with a decimal point, although another column has decimal commas; if the point separates thousands, say \
-                           `--decimal-mark comma`";
-                self.notices.add(NoticeKind::Converted, &self.column, why);
+                let why = phrase!(
+                    "read with a decimal point, although another column has decimal commas; if the point separates thousands, say \
+                     {decimal_mark}";
+                    decimal_mark = Action::decimal_mark("comma")
+                );
+                self.notices.add(NoticeCode::DoubtfulMark, &self.column, why);
             }
             return Ok((found.unwrap_or(DecimalMark::Point), found.is_none()));
         }
@@ -149,19 +156,24 @@ impl TextOptions {
             }
         };
         if let Some(other) = stated.or(self.settled.order).filter(|other| *other != order) {
-            let others =
-                if stated.is_some() { "the stated order (`--date-order`) is" } else { "earlier dates have" };
-            return Err(format!("{} has the order {order}, but {others} {other}", excerpt(text)));
+            let others = match stated {
+                Some(_) => phrase!("the stated order ({option}) is"; option = Action::option_date_order()),
+                None => "earlier dates have".into(),
+            };
+            return Err(
+                phrase!("{} has the order {order}, but {others} {other}", excerpt(text); others = others),
+            );
         }
         self.settled.order = Some(order);
         Ok(Some(order))
     }
 }
 
-fn mixed_marks(text: &str, mark: DecimalMark) -> String {
-    format!(
+fn mixed_marks(text: &str, mark: DecimalMark) -> Phrase {
+    phrase!(
         "{} has a decimal {mark}, but other numbers of the column were read with the other mark; write all with one, and say which \
-         with `--decimal-mark`",
-        excerpt(text)
+         with {decimal_mark}",
+        excerpt(text);
+        decimal_mark = Action::option_decimal_mark()
     )
 }

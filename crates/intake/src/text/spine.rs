@@ -7,13 +7,13 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_segment::schema::arrow_field;
-use lineate_types::{DataType, limits};
+use lineate_types::{DataType, NoticeCode, limits, phrase};
 
 use super::{
     Builder, Cell, Cells, csv::CsvTable, infer::TypeInference, ndjson::NdjsonTable, objects::Objects,
 };
 use crate::{
-    Error, FileFormat, ForeignFile, IntakeBatches, NoticeKind, Result, SpineIntake,
+    Error, FileFormat, ForeignFile, IntakeBatches, Result, SpineIntake,
     conversion_error::{RowNumbers, excerpt},
     names::folded,
     notices::Conversion,
@@ -138,9 +138,9 @@ impl TextTypes {
         if inference.has_bools_in_other_case() {
             intake.notices().converted(name, Conversion::Text, DataType::Bool);
         }
-        let not_a_number = |text| format!("most of its values are numbers, but {} is not", excerpt(text));
+        let not_a_number = |text| phrase!("most of its values are numbers, but {} is not", excerpt(text));
         if let Some(why) = inference.doubt().or_else(|| inference.not_a_number().map(not_a_number)) {
-            intake.notices().add(NoticeKind::Converted, name, format_args!("kept as text: {why}"));
+            intake.notices().add(NoticeCode::KeptAsText, name, phrase!("kept as text: {why}"; why = why));
         }
     }
 }

@@ -4,6 +4,8 @@
 //! signs: fields are separated by semicolons, which is the custom if the comma is the decimal mark; and `1.200` stands beside numbers
 //! without a point, although a program that pads fractions with zeros pads all of them.
 
+use lineate_types::{Action, Phrase, phrase};
+
 use crate::conversion_error::excerpt;
 
 /// How the numbers of a column use points.
@@ -23,9 +25,9 @@ pub(crate) struct Points {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Doubt {
     /// They probably do. The column is refused for this reason.
-    Refusal(String),
+    Refusal(Phrase),
     /// They are read as decimal marks, with this notice.
-    Notice(String),
+    Notice(Phrase),
 }
 
 /// What is known about a column beside its values.
@@ -50,7 +52,7 @@ impl Points {
                 self.doubtful.get_or_insert_with(|| text.to_owned());
                 self.is_padded |= text.ends_with('0');
             }
-            Some(_) => self.has_decimal_mark = unsigned.contains('.'),
+            Some(_) => self.has_comma = unsigned.contains('.'),
         }
     }
 
@@ -61,12 +63,15 @@ impl Points {
         let signs = [separator == b';', self.is_padded && self.has_bare, is_integer];
         match signs {
             [false, false, _] => None,
-            [true, false, false] | [false, true, false] => Some(Doubt::Notice(format!(
-                "the point in numbers such as {shown} read as a decimal mark; if it separates thousands, write {whole}, or say `--decimal-mark comma`"
+            [true, false, false] | [false, true, false] => Some(Doubt::Notice(phrase!(
+                "the point in numbers such as {shown} read as a decimal mark; if it separates thousands, write {whole}, or say {comma}";
+                comma = Action::decimal_mark("comma")
             ))),
-            _ => Some(Doubt::Refusal(format!(
+            _ => Some(Doubt::Refusal(phrase!(
                 "the point in numbers such as {shown} may separate thousands; if it does, write {whole}, and if it is a decimal \
-                 mark, write {number}0; or say `--decimal-mark comma` or `--decimal-mark point`"
+                 mark, write {number}0; or say {comma} or {point}";
+                comma = Action::decimal_mark("comma"),
+                point = Action::decimal_mark("point")
             ))),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, Timelike};
-use lineate_types::{DateOrder, FileOptions, Zone};
+use lineate_types::{Action, DateOrder, FileOptions, NoticeCode, Phrase, Zone, phrase};
 
 use super::{
     options::TextOptions,
@@ -60,14 +60,14 @@ impl TextOptions {
         let why = match value::date(text) {
             Ok(date) if formatted.is_none() => return Ok(date),
             Err(why) if self.dialect.tolerance == Tolerance::Exact => return Err(why),
-            Ok(_) => String::new(),
+            Ok(_) => Phrase::default(),
             Err(why) => why,
         };
         let midnight = match formatted.or_else(|| Readings::of(text)) {
             Some(time) => {
                 let is_utc = |zone| matches!(zone, Zone::Offset(offset) if offset.local_minus_utc() == 0);
                 if time.time.is_some_and(|time| time != NaiveTime::MIN) || !time.zone.is_none_or(is_utc) {
-                    return Err(format!("expected a date such as 2013-06-01, found {}", excerpt(text)));
+                    return Err(phrase!("expected a date such as 2013-06-01, found {}", excerpt(text)));
                 }
                 let date = self.date_of(&time, text)?;
                 if formatted.is_some() {
@@ -87,7 +87,7 @@ impl TextOptions {
             }
             None => return Err(with_advice(why, text)),
         };
-        i32::try_from(midnight.div_euclid(DAY_US)).map_err(|_| format!("{} does not fit date", excerpt(text)))
+        i32::try_from(midnight.div_euclid(DAY_US)).map_err(|_| phrase!("{} does not fit date", excerpt(text)))
     }
 
     fn plain_timestamp(&mut self, text: &str) -> Parsed<i64> {
@@ -129,10 +129,10 @@ impl TextOptions {
             (Some(zone), None) => self.zones.see(text, true).and_then(|()| in_zone(zone))?,
             (None, Some(zone)) => self.change(Change::Zoned, text).and_then(|()| in_zone(zone))?,
             (None, None) if !self.naive_times_are_utc => {
-                return Err(format!(
-                    "{} is not a time with an offset; {}",
-                    excerpt(text),
-                    value::ZONE_ADVICE
+                return Err(phrase!(
+                    "{} is not a time with an offset; {advice}",
+                    excerpt(text);
+                    advice = value::zone_advice()
                 ));
             }
             (None, None) => {
@@ -154,7 +154,7 @@ impl TextOptions {
         if let Some(order) = order {
             self.change(Change::Order(order), text)?;
         }
-        time.date(order.unwrap_or(DateOrder::DayFirst)).ok_or_else(|| format!("{} is no date", excerpt(text)))
+        time.date(order.unwrap_or(DateOrder::DayFirst)).ok_or_else(|| phrase!("{} is no date", excerpt(text)))
     }
 
     /// Notes that a time has a stated format, and if its century is doubtful. The clock only decides this notice, never a value.
@@ -170,12 +170,10 @@ impl TextOptions {
         {
             self.has_future_years = true;
             self.notices.record(&format!("years of `{}`", self.column), "of two digits, in the future");
-            self.note(&format!(
+            self.note(NoticeCode::FutureYears, phrase!(
                 "some years of two digits read as in the future, such as 62 as 2062; if they are in the last century, say \
-                 `--time-format '{}{}{}'`",
-                format.text,
-                FileOptions::SINCE,
-                today.year() - 99
+                 {time_format}";
+                time_format = Action::time_format(format!("{}{}{}", format.text, FileOptions::SINCE, today.year() - 99))
             ));
         }
         self.change(Change::Formatted, text)
@@ -195,7 +193,7 @@ impl TextOptions {
 
     fn round_down(&mut self, text: &str) -> Parsed<()> {
         match self.dialect.tolerance {
-            Tolerance::Exact => Err(format!("{} is finer than a microsecond", excerpt(text))),
+            Tolerance::Exact => Err(phrase!("{} is finer than a microsecond", excerpt(text))),
             _ => self.change(Change::RoundedDown, text),
         }
     }
@@ -212,36 +210,40 @@ fn midnight_us(date: NaiveDate) -> i64 {
 }
 
 /// Adds what settles a spelling that is not known.
-fn with_advice(why: String, text: &str) -> String {
+fn with_advice(why: Phrase, text: &str) -> Phrase {
     match serial::advice(text).or_else(|| unknown_spelling(text).filter(|_| !is_number(text))) {
-        Some(advice) => format!("{why}; {advice}"),
+        Some(advice) => Phrase::join([why, advice], "; "),
         None => why,
     }
 }
 
 /// Says why a text that looks like a time is not read as one, and what to do.
-pub(crate) fn unknown_spelling(text: &str) -> Option<String> {
+pub(crate) fn unknown_spelling(text: &str) -> Option<Phrase> {
     let before_zone =
         text.rsplit_once(' ').filter(|(_, zone)| zone.bytes().all(|byte| byte.is_ascii_uppercase()));
     if before_zone.is_some_and(|(time, _)| Readings::of(time).is_some_and(|time| time.time.is_some())) {
-        return Some(
-            "the abbreviation of a zone is ambiguous: put it into a `--time-format` such as `%Y-%m-%d %H:%M:%S EST`, and state the \
-             `--time-zone`"
-                .to_owned(),
-        );
+        return Some(phrase!(
+            "the abbreviation of a zone is ambiguous: put it into a {time_format} such as `%Y-%m-%d %H:%M:%S EST`, and state the \
+             {time_zone}";
+            time_format = Action::option_time_format(),
+            time_zone = Action::option_time_zone()
+        ));
     }
     let numbers = || text.split(|next: char| !next.is_ascii_digit()).filter(|digits| !digits.is_empty());
     match numbers().count() {
         0 | 1 => None,
         _ if numbers().all(|digits| digits.bytes().all(|digit| digit == b'0')) => None,
         _ => {
-            let option = |(format, date): (TimeFormat, _)| {
-                format!("`--time-format '{}'` if it is {date}", format.text)
-            };
-            let options: Vec<String> = TimeFormat::all_for(text).into_iter().map(option).collect();
+            let option = |(format, date): (TimeFormat, _)| phrase!("{time_format} if it is {date}"; time_format = Action::time_format(&format.text));
+            let options: Vec<Phrase> = TimeFormat::all_for(text).into_iter().map(option).collect();
             Some(match options.is_empty() {
-                true => "for another spelling, state its `--time-format`".to_owned(),
-                false => format!("a year of two digits is ambiguous: say {}", options.join(", or ")),
+                true => phrase!(
+                    "for another spelling, state its {time_format}";
+                    time_format = Action::option_time_format()
+                ),
+                false => {
+                    phrase!("a year of two digits is ambiguous: say {options}"; options = Phrase::join(options, ", or "))
+                }
             })
         }
     }

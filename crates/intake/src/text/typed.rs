@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::DataType;
+use lineate_types::{DataType, NoticeCode, phrase};
 
 use super::{
     builder::{Builder, Column, ValueError},
@@ -122,7 +122,7 @@ impl Builder {
             Column::Json(values) if text.contains(TAG_START) => values.append_value(without_tags(text)?),
             Column::Bytes(values) if text.starts_with('"') && json == Json::TypedLine => {
                 values.append_value(value::bytes(&string(text, "bytes")?)?);
-                self.options.note(TEXT_IS_BASE64);
+                self.options.note(NoticeCode::Converted, TEXT_IS_BASE64);
             }
             Column::Bytes(_) if text.starts_with('"') => {
                 return Err(format!("expected bytes, found the text {}; encode it", excerpt(text)).into());
@@ -137,7 +137,7 @@ impl Builder {
         match (tagged, &mut *column) {
             (Tagged::Float(float), Column::Float32(_) | Column::Float64(_)) => {
                 if float.is_nan() {
-                    options.note(NAN_IS_KEPT);
+                    options.note(NoticeCode::NanKept, NAN_IS_KEPT);
                 }
                 return self.push_not_finite(float);
             }
@@ -225,7 +225,7 @@ impl<'a> Tagged<'a> {
             }
             _ => None,
         };
-        found.ok_or_else(|| format!("{} is not a tag of bytes, a decimal or a float", excerpt(tag)))
+        found.ok_or_else(|| phrase!("{} is not a tag of bytes, a decimal or a float", excerpt(tag)))
     }
 }
 
@@ -249,7 +249,7 @@ fn without_tags(document: &str) -> value::Parsed<String> {
         match Tagged::of(tag)? {
             Tagged::Float(float) if float.is_nan() => plain.push_str("null"),
             Tagged::Decimal(digits) => plain.extend(["\"", digits, "\""]),
-            other => return Err(format!("expected json, found {other} in it")),
+            other => return Err(phrase!("expected json, found {other} in it")),
         }
         plain.push_str(rest);
     }

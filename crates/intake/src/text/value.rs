@@ -4,7 +4,7 @@
 //! exception is that a number that is written as a float becomes the nearest one.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use lineate_types::{TimestampUs, limits};
+use lineate_types::{Action, Phrase, TimestampUs, limits, phrase};
 
 use crate::conversion_error::excerpt;
 
@@ -16,20 +16,23 @@ const SINGLE_WHOLE: u128 = 1 << 24;
 /// From this number on, spreadsheets save only six digits.
 const SHORTENED_FROM: u128 = 100_000_000_000;
 
-/// What to do about times without a zone.
-pub(crate) const ZONE_ADVICE: &str =
-    "only if the times are UTC, set `naive_times: utc` in the view; for another zone, say `--time-zone`";
-/// How the error about a long line begins.
-pub(crate) const TOO_LONG: &str = "it is longer than";
-
 /// A parsed value, or the reason why the text is invalid.
-pub(crate) type Parsed<T> = Result<T, String>;
+pub(crate) type Parsed<T> = Result<T, Phrase>;
+
+/// What to do about times without a zone.
+pub(crate) fn zone_advice() -> Phrase {
+    phrase!(
+        "only if the times are UTC, set {set_naive_times} in the view; for another zone, say {time_zone}";
+        set_naive_times = Action::define("naive_times", "utc"),
+        time_zone = Action::option_time_zone()
+    )
+}
 
 /// Checks that a text is one JSON value.
 pub(crate) fn check_json(text: &str) -> Parsed<()> {
     match serde_json::from_str::<serde::de::IgnoredAny>(text) {
         Ok(_) => Ok(()),
-        Err(cause) => Err(format!("{} is not JSON: {cause}", excerpt(text))),
+        Err(cause) => Err(phrase!("{} is not JSON: {cause}", excerpt(text))),
     }
 }
 
@@ -40,7 +43,7 @@ pub(crate) fn bool(text: &str) -> Parsed<bool> {
     } else if text.eq_ignore_ascii_case("false") {
         Ok(false)
     } else {
-        Err(format!("expected bool (true or false), found {}", excerpt(text)))
+        Err(phrase!("expected bool (true or false), found {}", excerpt(text)))
     }
 }
 
@@ -50,8 +53,8 @@ pub(crate) fn integer<T: std::str::FromStr>(text: &str, name: &str) -> Parsed<T>
     let whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     match (text.parse(), whole) {
         (Ok(number), true) => Ok(number),
-        (Err(_), true) => Err(format!("{} does not fit {name}", excerpt(text))),
-        _ => Err(format!("expected {name}, found {}", excerpt(text))),
+        (Err(_), true) => Err(phrase!("{} does not fit {name}", excerpt(text))),
+        _ => Err(phrase!("expected {name}, found {}", excerpt(text))),
     }
 }
 
@@ -64,11 +67,11 @@ pub(crate) fn whole_float(text: &str, name: &str) -> Parsed<Option<i128>> {
         return Ok(None);
     }
     match decimal(text, 38, 0) {
-        Ok(whole) if whole.unsigned_abs() > FLOAT_WHOLE => Err(format!(
+        Ok(whole) if whole.unsigned_abs() > FLOAT_WHOLE => Err(phrase!(
             "{} may have been rounded: a float does not tell whole numbers beyond 2^53 apart; write it as {name}",
             excerpt(text)
         )),
-        Ok(whole) if whole.unsigned_abs() >= SHORTENED_FROM && is_shortened(text) => Err(format!(
+        Ok(whole) if whole.unsigned_abs() >= SHORTENED_FROM && is_shortened(text) => Err(phrase!(
             "{} has probably lost digits in a spreadsheet; give the column a format without an exponent there, and save it again",
             excerpt(text)
         )),
@@ -87,15 +90,15 @@ fn is_shortened(text: &str) -> bool {
 /// Digits without a point or an exponent must be the float, or be how it is printed: JavaScript and Go print large floats with their
 /// shortest digits, followed by zeros.
 pub(crate) fn float<T: std::str::FromStr + Into<f64> + Copy>(text: &str, name: &str) -> Parsed<T> {
-    let number: T = text.parse().map_err(|_| format!("expected {name}, found {}", excerpt(text)))?;
+    let number: T = text.parse().map_err(|_| phrase!("expected {name}, found {}", excerpt(text)))?;
     if number.into().is_infinite() && text.bytes().any(|byte| byte.is_ascii_digit()) {
-        return Err(format!("{} does not fit {name}", excerpt(text)));
+        return Err(phrase!("{} does not fit {name}", excerpt(text)));
     }
     if is_rounded_whole(text, number)
         && !text.contains(['.', 'e', 'E'])
         && !is_printed_as(number, digits(text))
     {
-        return Err(format!("{} does not fit {name}: it would become {:.0}", excerpt(text), number.into()));
+        return Err(phrase!("{} does not fit {name}: it would become {:.0}", excerpt(text), number.into()));
     }
     Ok(number)
 }
@@ -149,7 +152,7 @@ impl Zones {
     pub(crate) fn timestamp(&mut self, text: &str, naive_times_are_utc: bool) -> Parsed<i64> {
         let is_compact = matches!(text.get(8..9), Some("T" | "t" | " "));
         if text.get(16..19) == Some(":60") || is_compact && text.get(13..15) == Some("60") {
-            return Err(format!("{} is a leap second, which is not supported", excerpt(text)));
+            return Err(phrase!("{} is a leap second, which is not supported", excerpt(text)));
         }
         let as_utc = || {
             let may_be_naive = naive_times_are_utc && text.len() >= "2013-06-01T12:00".len();
@@ -171,8 +174,8 @@ impl Zones {
             return self.see(text, false).map(|()| time.0);
         }
         Err(match !naive_times_are_utc && has_no_zone(text) {
-            true => format!("{why}; {ZONE_ADVICE}"),
-            false => why.to_string(),
+            true => phrase!("{why}; {advice}"; advice = zone_advice()),
+            false => why.to_string().into(),
         })
     }
 
@@ -187,7 +190,7 @@ impl Zones {
             return Ok(());
         }
         let (has, others_have) = if has_zone { ("a zone", "none") } else { ("no zone", "one") };
-        Err(format!(
+        Err(phrase!(
             "{} has {has}, and earlier times of the column have {others_have}; write all of them with their zone",
             excerpt(text)
         ))
@@ -203,7 +206,7 @@ fn has_no_zone(text: &str) -> bool {
 /// Parses a date such as `2013-06-01`, or days since the epoch such as `123d`. As in an Arrow column, a time at 00:00 is its date if it has
 /// no zone or is in UTC.
 pub(crate) fn date(text: &str) -> Parsed<i32> {
-    let wrong = || format!("expected a date such as 2013-06-01, found {}", excerpt(text));
+    let wrong = || phrase!("expected a date such as 2013-06-01, found {}", excerpt(text));
     if let Some(days) = text.strip_suffix('d') {
         return integer(days, "date").map_err(|_| wrong());
     }
@@ -225,13 +228,13 @@ pub(crate) fn day(text: &str) -> Option<Parsed<i64>> {
         return None;
     }
     let midnight = format!("{text}T00:00:00Z").parse::<TimestampUs>();
-    Some(midnight.map(|midnight| midnight.0).map_err(|cause| cause.to_string()))
+    Some(midnight.map(|midnight| midnight.0).map_err(|cause| cause.to_string().into()))
 }
 
 /// Parses a uuid of 32 hex digits, with all four hyphens or none.
 pub(crate) fn uuid(text: &str) -> Parsed<[u8; 16]> {
     parse_uuid(text).ok_or_else(|| {
-        format!("expected a uuid such as 123e4567-e89b-12d3-a456-426614174000, found {}", excerpt(text))
+        phrase!("expected a uuid such as 123e4567-e89b-12d3-a456-426614174000, found {}", excerpt(text))
     })
 }
 
@@ -262,13 +265,13 @@ fn parse_uuid(text: &str) -> Option<[u8; 16]> {
 pub(crate) fn bytes(text: &str) -> Parsed<Vec<u8>> {
     STANDARD
         .decode(text)
-        .map_err(|cause| format!("expected bytes as base64, found {}: {cause}", excerpt(text)))
+        .map_err(|cause| phrase!("expected bytes as base64, found {}: {cause}", excerpt(text)))
 }
 
 /// Parses a decimal number with an optional exponent. Returns the unscaled value of `decimal(precision,scale)`.
 pub(crate) fn decimal(text: &str, precision: u8, scale: u8) -> Parsed<i128> {
-    let wrong = || format!("expected decimal({precision},{scale}), found {}", excerpt(text));
-    let too_long = || format!("{} has more digits than decimal({precision},{scale}) allows", excerpt(text));
+    let wrong = || phrase!("expected decimal({precision},{scale}), found {}", excerpt(text));
+    let too_long = || phrase!("{} has more digits than decimal({precision},{scale}) allows", excerpt(text));
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, integer::<i32>(exponent, "exponent").map_err(|_| wrong())?),
         None => (text, 0),
@@ -289,7 +292,7 @@ pub(crate) fn decimal(text: &str, precision: u8, scale: u8) -> Parsed<i128> {
     let trailing_zeros = significant.iter().rev().take_while(|digit| **digit == 0).count();
     let cut = usize::try_from(shift.min(0).unsigned_abs()).unwrap_or(usize::MAX);
     if cut > trailing_zeros {
-        return Err(format!(
+        return Err(phrase!(
             "{} has more than {scale} digits after the point; round the column, or declare a decimal with more",
             excerpt(text)
         ));
@@ -308,7 +311,7 @@ pub(crate) fn decimal(text: &str, precision: u8, scale: u8) -> Parsed<i128> {
 /// Checks the length of a line or record.
 pub(crate) fn check_line(bytes: usize) -> Parsed<()> {
     if bytes > limits::INTAKE_LINE_BYTES {
-        return Err(format!("{TOO_LONG} {} bytes", limits::INTAKE_LINE_BYTES));
+        return Err(phrase!("it is longer than {} bytes", limits::INTAKE_LINE_BYTES));
     }
     Ok(())
 }

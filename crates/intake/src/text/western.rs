@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use encoding_rs::WINDOWS_1252;
+use lineate_types::{Action, Phrase, phrase};
 
 /// The bytes that Windows-1252 does not use.
 const UNUSED: &[u8] = b"\x81\x8d\x8f\x90\x9d";
@@ -29,7 +30,7 @@ impl Charset {
     ///
     /// # Errors
     /// It is probably not in the encoding that it would be read in. The text follows the number of its line.
-    pub(super) fn see(&mut self, record: &[u8]) -> Result<bool, &'static str> {
+    pub(super) fn see(&mut self, record: &[u8]) -> Result<bool, Phrase> {
         if *self == Self::Utf8 || record.is_ascii() {
             return Ok(false);
         }
@@ -38,15 +39,19 @@ impl Charset {
             return Ok(false);
         }
         if has_utf8(record) {
-            return Err(
-                "looks like UTF-8, but earlier lines are not; save all of the file as UTF-8, or say `--encoding windows-1252` if all of it is that",
-            );
+            return Err(phrase!(
+                "looks like UTF-8, but earlier lines are not; save all of the file as UTF-8, or say {encoding} if all of it is that";
+                encoding = Action::encoding("windows-1252")
+            ));
         }
         if !is_western(record) {
-            return Err(
-                "is not UTF-8, and does not look like Western text; name the encoding, such as `--encoding windows-1251` for Cyrillic, \
-                 `--encoding windows-1250` for Central Europe, or `--encoding windows-1252`",
-            );
+            return Err(phrase!(
+                "is not UTF-8, and does not look like Western text; name the encoding, such as {cyrillic} for Cyrillic, \
+                 {central} for Central Europe, or {western}";
+                cyrillic = Action::encoding("windows-1251"),
+                central = Action::encoding("windows-1250"),
+                western = Action::encoding("windows-1252")
+            ));
         }
         *self = Self::Western;
         Ok(true)

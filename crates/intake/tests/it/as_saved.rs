@@ -8,7 +8,7 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use lineate_intake::{IntakeBatches, Reading, SpineIntake, infer};
-use lineate_types::{DateOrder, DecimalMark, FileOptions};
+use lineate_types::{DateOrder, DecimalMark, FileOptions, Phrase};
 use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterProperties};
 
 use super::{dialects::gzip, *};
@@ -234,7 +234,7 @@ fn a_file_of_a_source_can_lack_a_feature_unless_it_has_none() {
     let renamed = r#"{"origin":"b","at":"2024-01-01","amount":1,"voucher":"x"}"#;
     assert_eq!(read(&states, without_nulls), "a 2024-01-01 1 -");
     assert_eq!(read(&states, &format!("{without_nulls}\n{renamed}")), "a 2024-01-01 1 -; b 2024-01-01 1 -");
-    assert_has(&super::exports::notices(&states, &file("f", renamed)), Intake::ABSENT_FROM_FILE);
+    assert_has(&super::exports::notices(&states, &file("f", renamed)), "absent from a whole file");
 
     let partial = "origin,at,amount\na,2024-01-01,1";
     assert_eq!(read(&states, partial), "a 2024-01-01 1 -");
@@ -449,5 +449,5 @@ fn infer_says_what_it_found_and_what_stays_text() {
             (Some(';'), Some(DecimalMark::Comma), Some(DateOrder::DayFirst));
     });
     assert_eq!(findings.options, found);
-    assert_has(&findings.warnings.join("\n"), "column `seen` is text");
+    assert_has(&Phrase::join(&findings.warnings, "\n"), "column `seen` is text");
 }

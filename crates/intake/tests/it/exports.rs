@@ -15,7 +15,8 @@ use super::{
 pub(super) fn notices(view: &Intake, file: &ForeignFile) -> String {
     let mut batches = view.open(file).expect("opens");
     batches.by_ref().for_each(|batch| drop(batch.expect("is read")));
-    let messages: Vec<String> = batches.notices().into_iter().map(|notice| notice.message).collect();
+    let messages: Vec<String> =
+        batches.notices().into_iter().map(|notice| notice.message.to_string()).collect();
     format!("{} {:?}", messages.join("\n"), batches.read_as())
 }
 

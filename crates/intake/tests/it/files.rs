@@ -13,9 +13,9 @@ use arrow::{
 };
 use bytes::Bytes;
 use expect_test::expect;
-use lineate_intake::{FileFormat, ForeignFile, Intake, NoticeKind};
+use lineate_intake::{FileFormat, ForeignFile, Intake};
 use lineate_segment::run::batch_bytes;
-use lineate_types::{ErrorKind, HasKind, limits};
+use lineate_types::{ErrorKind, HasKind, NoticeCode, limits};
 use parquet::{
     arrow::ArrowWriter,
     basic::{Compression, ZstdLevel},
@@ -176,7 +176,7 @@ fn a_file_without_rows_is_noticed() {
         let mut batches = Intake::new(&weather(&[("temp", "float64")])).open(&file).expect("opens");
         assert!(batches.next().is_none());
         let notices = batches.notices();
-        assert_eq!(notices.iter().map(|notice| notice.kind).collect::<Vec<_>>(), [NoticeKind::Empty]);
+        assert_eq!(notices.iter().map(|notice| notice.code).collect::<Vec<_>>(), [NoticeCode::NoRows]);
     }
 }
 

@@ -1,6 +1,7 @@
 //! What `infer` notices about kinds of tables that leak or mislead: totals of periods, histories, several times, and a row of totals.
 
 use lineate_intake::infer::{Findings, Inferred, Known, Role, infer};
+use lineate_types::{Action, Phrase};
 
 use super::{
     as_saved::{file, options, parquet},
@@ -91,7 +92,7 @@ fn a_history_table_loses_its_end_and_gets_no_ttl() {
 #[test]
 fn a_key_whose_last_version_has_ended_is_pointed_out() {
     let rows = "id,valid_from,valid_to\n1,2024-01-01,2024-02-01\n1,2024-02-01,\n2,2024-01-01,2024-03-01\n";
-    let warnings = infer_in(None, file("f", rows)).1.warnings.concat();
+    let warnings = Phrase::join(infer_in(None, file("f", rows)).1.warnings, "");
     assert!(warnings.starts_with("the last row of 1 key has an end in `valid_to`"), "{warnings}");
 }
 
@@ -132,7 +133,7 @@ fn other_columns_that_could_be_the_event_time_are_named() {
         ("order_date,created_at", None),
     ] {
         let rows = of_customers(header, &["2024-01-01,2024-01-02"]);
-        let warnings = infer_in(None, rows.clone()).1.warnings.concat();
+        let warnings = Phrase::join(infer_in(None, rows.clone()).1.warnings, "");
         assert!(expected.map_or(warnings.is_empty(), |part| warnings.contains(part)), "{header}: {warnings}");
 
         let known = Known { event_time: header.split(',').next().map(str::to_owned), ..Known::default() };
@@ -158,6 +159,10 @@ fn a_last_row_of_totals_is_pointed_out() {
     ] {
         let rows: String = (0..30).map(|product| format!("p{product},name,1\n")).collect();
         let warnings = infer_in(None, file("f", format!("product_id,name,stock\n{rows}{last}\n"))).1.warnings;
-        assert_eq!(warnings.concat().contains("`--skip-footer 1`"), is_total, "{last}: {warnings:?}");
+        assert_eq!(
+            warnings.iter().any(|warning| warning.actions().contains(&Action::skip_footer(1))),
+            is_total,
+            "{last}: {warnings:?}"
+        );
     }
 }

@@ -109,7 +109,7 @@ fn the_files_of_a_load_have_one_notice_with_a_resulting_date() {
         let text = format!("origin,at,known\nJFK,{seconds},\n");
         let mut batches = intake.open(&ForeignFile::from_bytes("rows.csv", text.into())).expect("opens");
         let is_taken = batches.by_ref().all(|batch| batch.is_ok());
-        (is_taken, batches.notices().into_iter().map(|notice| notice.message).collect::<Vec<_>>())
+        (is_taken, batches.notices().into_iter().map(|notice| notice.message.to_string()).collect::<Vec<_>>())
     };
     assert_eq!(notices(2_024_011_310), (false, vec![]));
     let expected = (true, vec!["seconds since 1970 read as timestamp, such as 2013-06-01".to_owned()]);

@@ -35,7 +35,7 @@ fn read(intake: &Intake, text: &str) -> Result<String, String> {
     }
     lines.extend(batches.notices().iter().map(|notice| {
         assert_eq!(notice.file, "rows.txt");
-        format!("{} `{}`: {}", notice.kind.as_str(), notice.column, notice.message)
+        format!("{} `{}`: {}", notice.code.as_str(), notice.column, notice.message)
     }));
     Ok(lines.join("\n"))
 }
@@ -55,7 +55,7 @@ fn a_data_frame_saved_as_csv_is_taken() {
     expect![[r#"
         1 -43200000000 1.5
         2 43200000000 2.5
-        ignored ``: a column without a name, which is left out
+        column_ignored ``: a column without a name, which is left out
         converted `ts`: dates at 00:00 UTC read as timestamp
         converted `user_id`: floats without a fraction read as int64"#]]
     .assert_eq(
@@ -68,8 +68,8 @@ fn names_that_differ_in_case_and_punctuation_are_taken_if_there_is_one() {
     let intake = Intake::new(&spend());
     expect![[r#"
         1 0 1.5
-        renamed `Amount`: taken as `amount`
-        renamed `User ID`: taken as `user_id`
+        column_renamed `Amount`: taken as `amount`
+        column_renamed `User ID`: taken as `user_id`
         converted `ts`: seconds since 1970 read as timestamp, such as 2013-06-01"#]]
     .assert_eq(&read(&intake, "User ID;ts;Amount\n1;1370088000;1.5\n").expect("taken"));
     expect!["rows.txt: column `amount` (float64) of view `spend@v1` is missing; every row needs all columns; did you mean `Amount`? `--column amount=Amount` says so"]
@@ -86,8 +86,8 @@ fn the_caller_and_the_view_say_other_names() {
     let rows = "user_id,ts,Total,amount,net\n1,2013-06-01T12:00:00,1,2,3\n";
     expect![[r#"
         1 0 1
-        ignored `amount`: not in view `spend@v1`, and left out
-        ignored `net`: not in view `spend@v1`, and left out"#]]
+        column_ignored `amount`: not in view `spend@v1`, and left out
+        column_ignored `net`: not in view `spend@v1`, and left out"#]]
     .assert_eq(&read(&Intake::new(&view), rows).expect("taken"));
     let mapped = |column: &str, source: &str| {
         let columns = [(column.to_owned(), source.to_owned())].into();
@@ -124,8 +124,8 @@ fn other_columns_are_left_out_unless_the_reading_is_strict() {
     expect![[r#"
         1 250000 1
         2 1000000 2
-        ignored `note`: not in view `spend@v1`, and left out
-        ignored `tags`: not in view `spend@v1`, and left out
+        column_ignored `note`: not in view `spend@v1`, and left out
+        column_ignored `tags`: not in view `spend@v1`, and left out
         converted `ts`: seconds since 1970 read as timestamp, such as 2013-06-01"#]]
     .assert_eq(&read(&Intake::new(&spend()), rows).expect("taken"));
     let strict = Intake::new(&spend()).with_reading(Reading { is_strict: true, ..Reading::default() });

@@ -209,7 +209,7 @@ fn labels_without_a_zone_are_read_as_utc_with_a_notice() {
     let notices = |read: &dyn Fn(&SpineIntake)| {
         let intake = SpineIntake::new("at", Vec::new(), true).expect("has no keys");
         read(&intake);
-        intake.notices().of_file("").into_iter().map(|notice| notice.message).collect::<Vec<_>>()
+        intake.notices().of_file("").into_iter().map(|notice| notice.message.to_string()).collect::<Vec<_>>()
     };
     let of_column = |column: ArrayRef| {
         let labels = table(vec![("at", column)]);

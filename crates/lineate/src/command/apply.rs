@@ -2,7 +2,7 @@
 
 mod python;
 
-use std::{collections::BTreeSet, io::Read, path::PathBuf};
+use std::{io::Read, path::PathBuf};
 
 use clap::Args;
 use console::style;
@@ -10,6 +10,7 @@ use lineate_client::{
     Client, check_input,
     v1::{
         DefinitionFile, Plan,
+        notice::Severity,
         plan::{Change, ChangedAnswers, Kind},
     },
 };
@@ -224,8 +225,8 @@ pub(crate) async fn run(
         changes(&mut page, &applied);
     }
     page.line(&summary(&applied));
-    for command in fill_commands(&applied) {
-        page.line(&format!("next: `{command}`"));
+    for step in applied.changes.iter().filter_map(|change| change.next_step.as_ref()) {
+        page.line(&format!("next: {}", step.text));
     }
     output.text(page.as_str())?;
     Ok(Outcome::Done)
@@ -359,7 +360,7 @@ fn changes(page: &mut Page, plan: &Plan) {
     let (unchanged, mut shown): (Vec<&Change>, Vec<&Change>) =
         plan.changes.iter().partition(|change| change.kind() == Kind::Unchanged);
     shown.extend(
-        unchanged.into_iter().filter(|change| !change.consequences.is_empty() || !news(change).is_empty()),
+        unchanged.into_iter().filter(|change| !change.consequences.is_empty() || !change.notices.is_empty()),
     );
     for change in &shown {
         line(page, change);
@@ -420,36 +421,16 @@ fn line(page: &mut Page, change: &Change) {
     };
     let kind = style(word(change.kind())).dim();
     page.styled(&format!("{mark} {} {}  {kind}", plain(&change.what), style(plain(&change.name)).bold()));
-    for detail in news(change) {
+    for detail in &change.news {
         page.line(&format!("    {detail}"));
+    }
+    for notice in &change.notices {
+        let mark = if notice.severity() == Severity::Warning { "warning: " } else { "" };
+        page.line(&format!("    {mark}{}", notice.message));
     }
     for consequence in &change.consequences {
         page.styled(&format!("    {} {}", style("→").yellow(), plain(consequence)));
     }
-}
-
-/// The details that are news: only the warnings of an unchanged definition, not the memory for windows without events, and not
-/// the expressions that a service keeps. These read `NAME TYPE = EXPRESSION`.
-fn news(change: &Change) -> Vec<&str> {
-    let details = change.details.iter().map(String::as_str);
-    if change.kind() == Kind::Unchanged {
-        return details.filter(|detail| detail.starts_with("warning: ")).collect();
-    }
-    if details.clone().any(|detail| detail.contains(": now about 0 events,")) {
-        let of_memory = ["lookups need ", "for `over: all`, they also need "];
-        return details.filter(|detail| !of_memory.iter().any(|start| detail.starts_with(start))).collect();
-    }
-    if change.kind() == Kind::New || change.what != "service" {
-        return details.collect();
-    }
-    // Other details begin with `+ NAME` or `NAME: ` if that feature is added or changed.
-    let touched: BTreeSet<&str> =
-        details.clone().filter_map(|detail| detail.trim_start_matches("+ ").split(": ").next()).collect();
-    let is_kept = |detail: &str| match detail.splitn(4, ' ').collect::<Vec<_>>()[..] {
-        [name, _, "=", _] => Name::new(name).is_ok() && !touched.contains(name),
-        _ => false,
-    };
-    details.filter(|detail| !is_kept(detail)).collect()
 }
 
 fn summary(plan: &Plan) -> String {
@@ -466,14 +447,6 @@ fn summary(plan: &Plan) -> String {
         (true, false) => format!("applied: {counts}"),
         (false, false) => format!("plan only: {counts}; run without --plan to apply it"),
     }
-}
-
-/// The commands that the plan recommends for versions that start empty. It has none if the earlier rows cannot be used.
-fn fill_commands(plan: &Plan) -> impl Iterator<Item = &str> {
-    plan.changes.iter().flat_map(|change| &change.consequences).filter_map(|consequence| {
-        let (_, advice) = consequence.split_once(" starts empty: `")?;
-        advice.split_once('`').map(|(command, _)| command)
-    })
 }
 
 fn word(kind: Kind) -> &'static str {
@@ -505,8 +478,9 @@ mod tests {
                     kind: Kind::Changed.into(),
                     what: "view".into(),
                     name: "weather@v2".into(),
-                    details: vec!["feature `temp`: float32 becomes float64".into()],
+                    news: vec!["feature `temp`: float32 becomes float64".into()],
                     consequences: vec!["starts without rows; load its history again".into()],
+                    ..Default::default()
                 },
                 Change {
                     kind: Kind::Unchanged.into(),

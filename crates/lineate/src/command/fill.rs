@@ -10,9 +10,9 @@ use std::{
 use clap::Args;
 use lineate_client::{
     Client,
-    v1::{FillReport, FillRequest, fill_report, notice::Kind},
+    v1::{FillReport, FillRequest, fill_report},
 };
-use lineate_types::{NameError, VersionedName};
+use lineate_types::{NameError, NoticeCode, VersionedName};
 use serde_json::{Value, json};
 
 use super::{
@@ -132,7 +132,7 @@ impl Report for Filled {
     fn text(&self, page: &mut Page) {
         let FillReport { view, sources, notices } = &self.report;
         let title = match self.rows() {
-            0 if notices.iter().any(|notice| notice.kind() == Kind::Held) => {
+            0 if notices.iter().any(|notice| notice.known_code() == Some(NoticeCode::RowsHeld)) => {
                 format!("no row was released into {view}")
             }
             0 => {

@@ -11,7 +11,7 @@ use lineate_intake::infer::{
     InferProgress, Inferred, InferredColumn, InferredIdentity, Known, Role, infer, infer_without_keys,
     infer_without_times, stem,
 };
-use lineate_types::{DataType, DurationUs, FileOptions, Name, ViewDefinition};
+use lineate_types::{Action, DataType, DurationUs, FileOptions, Name, Phrase, ViewDefinition, phrase};
 use serde_json::{Value, json};
 
 use super::{
@@ -104,18 +104,23 @@ pub(crate) async fn run(
         }
     }
     for warning in findings.warnings.into_iter().chain(definition.text_warnings()) {
-        failure::warn(&warning, output.format());
+        failure::advise(&warning, output.format());
     }
     if let Some((period, created_time)) = definition.known_late() {
         let zone = match findings.lacks_zone_of_days {
-            true => "; these are local days, so also name their zone, as in `--time-zone Europe/Berlin`",
-            false => "",
+            true => phrase!(
+                "; these are local days, so also name their zone, as in {time_zone}";
+                time_zone = Action::time_zone("Europe/Berlin")
+            ),
+            false => Phrase::default(),
         };
         // Also warn, because the comments are not seen if the output is piped.
-        failure::warn(
-            &format!(
+        failure::advise(
+            &phrase!(
                 "each event time begins a {period}: if a row has values of the whole {period}, such as its total, they are known at \
-                 its end; add `created_time: {created_time}` to the view, or training sets get them too early{zone}"
+                 its end; add {set_created_time} to the view, or training sets get them too early{zone}";
+                set_created_time = Action::define("created_time", &created_time),
+                zone = zone
             ),
             output.format(),
         );
@@ -127,10 +132,11 @@ pub(crate) async fn run(
         );
     }
     if let Some(time) = definition.local_time() {
-        failure::warn(
-            &format!(
+        failure::advise(
+            &phrase!(
                 "the times in `{time}` have no zone, and are read as UTC; if they are local, name their zone, as in \
-                 `--time-zone America/New_York`"
+                 {time_zone}";
+                time_zone = Action::time_zone("America/New_York")
             ),
             output.format(),
         );
@@ -205,12 +211,13 @@ impl Definition {
     }
 
     /// A warning for each feature that is text because of a few cells.
-    fn text_warnings(&self) -> impl Iterator<Item = String> {
+    fn text_warnings(&self) -> impl Iterator<Item = Phrase> {
         self.columns(|role| matches!(role, Role::Feature(_))).filter_map(|column| {
             let (name, found) = (&column.source, quoted(column.not_a_number.as_ref()?));
-            Some(format!(
+            Some(phrase!(
                 "`{name}` is text because of {found}, although most of its values are numbers; if that means a missing value, \
-                 say so with `--null-text`, or else correct the data"
+                 say so with {null_text}, or else correct the data";
+                null_text = Action::option_null_text()
             ))
         })
     }

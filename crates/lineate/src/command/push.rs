@@ -19,6 +19,7 @@ use lineate_client::{
     v1::{self, Progress, PushOpen, progress::Unit},
 };
 use lineate_intake::is_json_lines;
+use lineate_types::NoticeCode;
 use serde_json::{Value, json};
 use tokio::{
     fs::File,
@@ -219,7 +220,7 @@ impl Push<'_> {
             self.failed(explained.unwrap_or(refusal))
         })?;
         // The check has already reported the columns that only earlier versions take.
-        summary.notices.retain(|notice| notice.kind() != v1::notice::Kind::Ignored);
+        summary.notices.retain(|notice| notice.known_code() != Some(NoticeCode::ColumnIgnored));
         summary.notices.splice(..0, notices);
         Ok(summary)
     }

@@ -1,11 +1,12 @@
 //! Errors and warnings on standard error: for people, or as `{"error":{"kind","message","details","actions"}}` and
-//! `{"warning":{"message"}}`.
+//! `{"warning":{"message","actions"}}`.
 
 use std::io::Write;
 
 use console::style;
 use lineate_client::v1::{Action, ErrorDetail};
 use lineate_ledger::render::on_one_line;
+use lineate_types::Phrase;
 use serde_json::{Map, Value, json};
 
 use super::{Format, json_text, silence::Claim};
@@ -27,8 +28,19 @@ pub(crate) fn print(error: &Error, format: Format) {
 
 /// Prints a warning; the command continues.
 pub(crate) fn warn(text: &str, format: Format) {
+    advise(&text.into(), format);
+}
+
+/// Prints a warning with its actions, so that a program that runs this command can show them in its own terms.
+pub(crate) fn advise(text: &Phrase, format: Format) {
     let line = match format {
-        Format::Json => json_text(&json!({"warning": {"message": text}}), false),
+        Format::Json => {
+            let mut warning = json!({"message": text.as_str()});
+            if !text.actions().is_empty() {
+                warning["actions"] = actions_document(&lineate_proto::actions(text.actions()));
+            }
+            json_text(&json!({"warning": warning}), false)
+        }
         _ => format!("{}: {}", style("warning").yellow().bold().for_stderr(), lines(text)),
     };
     let _claim = Claim::take();

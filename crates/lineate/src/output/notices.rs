@@ -3,23 +3,35 @@
 use std::collections::BTreeMap;
 
 use console::style;
-use lineate_client::v1::{Notice, notice::Kind};
+use lineate_client::v1::{
+    Notice,
+    notice::{Kind, Severity},
+};
 use serde_json::{Value, json};
 
 use super::{Page, number, plain};
 
-/// Adds a line for each notice. The same notice about several files is one line.
+/// Adds a line for each notice. The same notice about several files is one line, and warnings of one cause explain it once.
 pub(crate) fn text(page: &mut Page, notices: &[Notice]) {
-    let mut same: BTreeMap<(&str, &str), (Vec<&str>, u64)> = BTreeMap::new();
+    let mut same: BTreeMap<(&str, &str), (&Notice, Vec<&str>, u64)> = BTreeMap::new();
     for notice in notices {
-        let (files, rows) = same.entry((&notice.column, &notice.message)).or_default();
+        let (_, files, rows) =
+            same.entry((&notice.column, &notice.message)).or_insert((notice, Vec::new(), 0));
         files.push(&notice.file);
         *rows += notice.rows;
     }
     if !same.is_empty() {
         page.gap();
     }
-    for ((column, message), (files, rows)) in same {
+    let mut explained: Vec<&Notice> = Vec::new();
+    for ((column, _), (notice, files, rows)) in same {
+        let message = match explained.iter().find_map(|earlier| without_explanation(notice, earlier)) {
+            Some(start) => format!("likewise {start}"),
+            None => {
+                explained.push(notice);
+                notice.message.clone()
+            }
+        };
         let column =
             if column.is_empty() { String::new() } else { format!("{}: ", style(plain(column)).bold()) };
         let place = match files.as_slice() {
@@ -32,14 +44,32 @@ pub(crate) fn text(page: &mut Page, notices: &[Notice]) {
             _ if place.is_empty() => number::counted(rows, "row"),
             _ => format!("{} of {place}", number::counted(rows, "row")),
         };
-        page.styled(&format!("  {} {column}{}  {}", style("!").yellow(), plain(message), style(place).dim()));
+        page.styled(&format!(
+            "  {} {column}{}  {}",
+            style("!").yellow(),
+            plain(&message),
+            style(place).dim()
+        ));
     }
+}
+
+/// The start of a warning whose advice, after its last semicolon, an earlier warning with the same code has given already.
+///
+/// Notices about columns stay whole, because they are looked up by their column.
+fn without_explanation<'n>(notice: &'n Notice, earlier: &Notice) -> Option<&'n str> {
+    let is_of_one_cause =
+        notice.code == earlier.code && notice.severity() == Severity::Warning && notice.column.is_empty();
+    let ((start, advice), (_, earlier_advice)) =
+        notice.message.rsplit_once("; ").zip(earlier.message.rsplit_once("; "))?;
+    (is_of_one_cause && advice == earlier_advice).then_some(start)
 }
 
 /// The notices for programs.
 pub(crate) fn documents(notices: &[Notice]) -> Vec<Value> {
     let document = |notice: &Notice| {
         json!({
+            "code": notice.code,
+            "severity": if notice.severity() == Severity::Note { "note" } else { "warning" },
             "kind": word(notice.kind()),
             "file": number::text_or_null(&notice.file),
             "column": notice.column,
@@ -68,6 +98,7 @@ fn word(kind: Kind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
+    use lineate_types::NoticeCode;
 
     use super::*;
 
@@ -78,7 +109,7 @@ mod tests {
             file: file.into(),
             column: column.into(),
             message: message.into(),
-            rows: 0,
+            ..Notice::default()
         };
         let notices = [
             notice("a.csv", "amount", "whole numbers read as float64"),
@@ -101,5 +132,26 @@ mod tests {
         "#]]
         .assert_eq(page.as_str());
         assert_eq!(documents(&notices)[0]["kind"], "converted");
+    }
+
+    #[test]
+    fn warnings_of_one_cause_give_their_advice_once() {
+        let warning = |code, message: &str| Notice::from(lineate_types::Notice::new(code, message));
+        let notices = [
+            warning(NoticeCode::NoMatch, "view a has no rows; load some"),
+            warning(NoticeCode::NoMatch, "view b has no rows; load some"),
+            warning(NoticeCode::DoubtfulTarget, "view c has no rows; load some"),
+        ];
+        let mut page = Page::default();
+        text(&mut page, &notices);
+        let lines: Vec<&str> = page.as_str().lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        assert_eq!(
+            lines,
+            [
+                "! view a has no rows; load some",
+                "! likewise view b has no rows",
+                "! view c has no rows; load some"
+            ]
+        );
     }
 }

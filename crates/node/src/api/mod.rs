@@ -10,7 +10,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use arrow::array::RecordBatch;
 pub use lineate_consensus::{ClockFault, Counts as LogCounts, Failure, Follower, GroupStatus};
-pub use lineate_intake::{Notice, NoticeKind, Reading};
+pub use lineate_intake::Reading;
 pub use lineate_online::{CacheStats, LookupReply, Status};
 pub use lineate_replica::api::{Answered, ClockStatus, ForeignName, Freshness, ObjectOptions, StateHash};
 use lineate_replica::{HostClock, blobs::DiskSpace, expressions::CompileExpression};

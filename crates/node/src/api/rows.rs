@@ -5,9 +5,9 @@ use std::{
     ops::Deref,
 };
 
-use lineate_intake::{Notice, Reading};
+use lineate_intake::Reading;
 use lineate_state::LoadId;
-use lineate_types::{EntityKey, FileOptions, Hash, Name, Past, RunRef, TimestampUs, VersionedName};
+use lineate_types::{EntityKey, FileOptions, Hash, Name, Notice, Past, RunRef, TimestampUs, VersionedName};
 
 /// A completely uploaded file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -29,14 +29,15 @@ use std::{
 
 use lineate_state::{LoadId, Refusal, command::WithdrawnRows, meta::Meta};
 use lineate_types::{
-    ErrorKind, HasKind, Hash, HistoryId, Name, Principal, Problem, TimestampUs, ViewDefinition, phrase,
+    ErrorKind, HasKind, Hash, HistoryId, Name, Notice, NoticeCode, Principal, Problem, TimestampUs,
+    ViewDefinition, phrase,
 };
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use crate::{
     Error, Node, Result, WithdrawRequest,
-    api::{Freshness, Notice, NoticeKind, OnProgress, Progress},
+    api::{Freshness, OnProgress, Progress},
     sql::SqlEngine,
 };
 pub use backlog::{Backlog, NeededRefreshes};
@@ -44,7 +45,7 @@ use change::HistoryChange;
 pub use erased_keys::views_leaving_out_erased_keys;
 use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
-pub use queries::{ONLY_KEPT_ROWS, plan_queries};
+pub use queries::plan_queries;
 use skipped::SkippedPeriods;
 pub use skipped::period_at_risk;
 use steps::{KnownFrom, Step, StepCause, is_refreshed, next_period};
@@ -283,8 +284,7 @@ impl Refreshing<'_> {
             let message = format!(
                 "refreshes of {view} from an earlier release were copied with corrected deletions, and no longer hide keys or mix results"
             );
-            let (file, column) = (String::new(), String::new());
-            notices.push(Notice { kind: NoticeKind::Replaced, file, column, message, rows: 0 });
+            notices.push(Notice::new(NoticeCode::RefreshesRepaired, message));
         }
         let total = Some(steps.len() as u64);
         for (done, step) in (0..).zip(steps) {

@@ -10,7 +10,7 @@ use lineate_replica::{
 };
 use lineate_segment::{matcher::Visibility, segment::TimeRange};
 use lineate_state::{LoadId, catalog::Catalog};
-use lineate_types::{HistoryId, Name, ViewDefinition};
+use lineate_types::{HistoryId, Name, Notice, NoticeCode, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -21,7 +21,6 @@ use super::{
 };
 use crate::{
     Node, Result,
-    api::{Notice, NoticeKind},
     impact::{Verdict, WithdrawalImpact},
 };
 
@@ -177,7 +176,7 @@ fn beyond_repair(
         left.len(),
         named.join(", ")
     );
-    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
+    Some(Notice::new(NoticeCode::RemovedByRetention, message))
 }
 
 /// Leaves out the steps for times whose rows a retention has removed, and the repeats that would lose rows of their originals.
@@ -225,7 +224,7 @@ fn skip_incomplete(
     }
     let effect = effect_of_retention(&view.to_string(), outdated - steps.len());
     let message = format!("the retention of {input} has removed its rows from before {before}, so {effect}");
-    Some(Notice { kind: NoticeKind::Removed, file: String::new(), column: String::new(), message, rows: 0 })
+    Some(Notice::new(NoticeCode::RemovedByRetention, message))
 }
 
 /// Says what the retention of an input means for a view, of which `skipped` outdated refreshes are not computed again.

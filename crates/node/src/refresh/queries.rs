@@ -15,17 +15,15 @@ use lineate_state::{
     },
 };
 use lineate_types::{
-    DataType, ErrorKind, HasKind, Name, Problem, Revision, TimestampUs, ViewDefinition, ViewId,
+    Action, DataType, ErrorKind, HasKind, Name, Notice, NoticeCode, Phrase, Problem, Revision, TimestampUs,
+    ViewDefinition, ViewId, phrase,
 };
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 use crate::{
     Error, Node, Result,
-    sql::{Derivation, FoundInputs, PlannedQuery, Query, SqlEngine, WRONG_VALUES},
+    sql::{Derivation, FoundInputs, PlannedQuery, Query, QueryDoubts, SqlEngine},
 };
-
-/// Begins a warning about a query that reaches beyond the retention of an input.
-pub const ONLY_KEPT_ROWS: &str = "the query sees only the last";
 
 /// Returns a definition file with the plans of its queries, ready to be planned or applied. Also returns what the query of each view
 /// probably does not mean as it is written.
@@ -37,7 +35,7 @@ pub async fn plan_queries(
     engine: &Arc<dyn SqlEngine>,
     file: Definitions,
     revising: Revising,
-) -> Result<(Definitions, BTreeMap<Name, Vec<String>>)> {
+) -> Result<(Definitions, BTreeMap<Name, Vec<Notice>>)> {
     let (node, engine, runtime) = (node.clone(), engine.clone(), Handle::current());
     let planning = move || {
         let (project, mut warnings) = (&file.project, BTreeMap::new());
@@ -62,19 +60,23 @@ pub async fn plan_queries(
                 // It spells a name in another way, such as with escapes.
                 names.extend(named);
             };
-            let mut doubts = derivation.warnings();
-            if revision.tells_subquery_keys_apart() {
-                doubts.retain(|doubt| !doubt.starts_with(WRONG_VALUES));
-            }
-            doubts.extend(retention_warnings(catalog, &derivation));
-            warnings.insert(name.clone(), doubts.clone());
+            let doubts = derivation.warnings();
+            let wrong = if revision.tells_subquery_keys_apart() { Vec::new() } else { wrong_values(&doubts) };
+            let mut notices: Vec<Notice> =
+                doubts.pitfalls.iter().map(|pitfall| Notice::new(NoticeCode::SqlPitfall, pitfall)).collect();
+            notices.extend(wrong.iter().map(|why| Notice::new(NoticeCode::Outdated, why)));
+            notices.extend(retention_warnings(catalog, &derivation));
+            warnings.insert(name.clone(), notices);
             let found = derivation.found();
             let plan = planned.map(|planned| query_plan(&planned, &derivation.views, &found));
             let has_query = |view: &ViewDefinition| {
                 view.name == *name && view.derived().is_some_and(|derived| derived.sql.trim() == sql.trim())
             };
-            let plan = match doubts.into_iter().find(|it| it.starts_with(WRONG_VALUES)) {
-                Some(why) if !derivation.views.iter().any(has_query) => Err(StateError::Invalid(why)),
+            // Only a view that already has such a query may keep it.
+            let plan = match wrong.into_iter().next() {
+                Some(why) if !derivation.views.iter().any(has_query) => {
+                    Err(StateError::from(Problem::invalid(why)))
+                }
                 _ => plan.map_err(state_error),
             };
             QueryOutcome { named: found.named.clone(), plan }
@@ -85,8 +87,30 @@ pub async fn plan_queries(
     spawn_blocking(planning).await?
 }
 
+/// What a query computes wrongly in a revision that does not tell the keys of subqueries apart.
+fn wrong_values(doubts: &QueryDoubts) -> Vec<Phrase> {
+    let mut wrong = Vec::new();
+    for name in &doubts.confused_names {
+        wrong.push(phrase!(
+            "the values can be wrong: a subquery compares one of several columns named `{name}` with the outer query, \
+             and this revision can take the wrong one; run {apply_upgrade}, or rename it first, as in \
+             `JOIN (SELECT {name} AS other FROM …)`";
+            apply_upgrade = Action::apply_upgrade()
+        ));
+    }
+    if doubts.has_merged_keys {
+        wrong.push(phrase!(
+            "the values can be wrong: if a subquery compares two values that differ only in an operator, such as \
+             `a + b` and `a - b`, with the outer query, this revision computes only one of them; \
+             run {apply_upgrade}, or write `b + a` for the first";
+            apply_upgrade = Action::apply_upgrade()
+        ));
+    }
+    wrong
+}
+
 /// A warning for each input whose history or events a planned query reads further back than they are kept.
-fn retention_warnings(catalog: &Catalog, derivation: &Derivation) -> Vec<String> {
+fn retention_warnings(catalog: &Catalog, derivation: &Derivation) -> Vec<Notice> {
     let histories = derivation.scanned_histories().clone();
     let scans = derivation.scanned_times();
     let warnings = histories.into_iter().filter_map(|history| {
@@ -101,7 +125,8 @@ fn retention_warnings(catalog: &Catalog, derivation: &Derivation) -> Vec<String>
         } else {
             "refreshes that lack older rows are refused or skipped; raise the retention, or shorten the window".to_owned()
         };
-        Some(format!("{ONLY_KEPT_ROWS} {kept_for} of {name}, which has a retention, so {effect}"))
+        let message = format!("the query sees only the last {kept_for} of {name}, which has a retention, so {effect}");
+        Some(Notice::new(NoticeCode::OnlyKeptRows, message))
     });
     warnings.collect()
 }

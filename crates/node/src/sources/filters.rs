@@ -104,6 +104,12 @@ pub(super) fn notices(count: u64, seen: Option<&SeenFields>, source: &Source) ->
     skipped.into_iter().chain(optional.map(|(text, _)| text)).chain(absent_values(seen, source)).collect()
 }
 
+/// Whether [`notices`] names a field or a value that has never come.
+pub(super) fn has_unmet_condition(seen: Option<&SeenFields>, source: &Source) -> bool {
+    absent_fields(seen, source).iter().any(|(_, is_optional)| *is_optional)
+        || !absent_values(seen, source).is_empty()
+}
+
 /// A line for each path that no message has had, and whether that is ordinary: producers leave out nulls and unset marks.
 fn absent_fields(seen: Option<&SeenFields>, source: &Source) -> Vec<(String, bool)> {
     let mut all = Vec::new();

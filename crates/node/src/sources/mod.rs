@@ -229,6 +229,7 @@ fn status_of(
             seen.of_rows,
         ]
         .concat(),
+        has_unmet_condition: filters::has_unmet_condition(fields, source),
         caught_up_at: seen.complete_until,
         modified_at: seen.modified_at,
     }

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_intake::{Intake, Notice, NoticeKind};
 use lineate_state::{
     catalog::sources::name_in_data,
     command::{FieldPresence, SeenFields},
 };
-use lineate_types::{Hash, Name, ViewDefinition, limits};
+use lineate_types::{Hash, Name, Notice, NoticeCode, ViewDefinition, limits};
 
 /// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
 pub const MANY_ROWS: u32 = 1_000;
@@ -67,18 +66,21 @@ pub fn count_files<'a>(
     }
     for name in names {
         let of_file = by_file.remove(name).unwrap_or_default();
-        let columns = |kind: NoticeKind| -> BTreeSet<String> {
-            of_file.iter().filter(|notice| notice.kind == kind).map(|notice| notice.column.clone()).collect()
-        };
-        let absent = columns(NoticeKind::Empty);
-        // That notice says that the file has no rows.
-        if absent.contains("") {
+        if of_file.iter().any(|notice| notice.code == NoticeCode::NoRows) {
             continue;
         }
-        count(seen, view, &columns(NoticeKind::Ignored), &absent, |feature, _| {
-            let is_absent = of_file.iter().any(|notice| {
-                notice.column == feature.as_str() && notice.message == Intake::ABSENT_FROM_FILE
-            });
+        let columns = |is_wanted: fn(NoticeCode) -> bool| -> BTreeSet<String> {
+            of_file
+                .iter()
+                .filter(|notice| is_wanted(notice.code))
+                .map(|notice| notice.column.clone())
+                .collect()
+        };
+        let unknown = columns(|code| code == NoticeCode::ColumnIgnored);
+        count(seen, view, &unknown, &columns(NoticeCode::is_absence), |feature, _| {
+            let is_absent = of_file
+                .iter()
+                .any(|notice| notice.column == feature.as_str() && notice.code == NoticeCode::AbsentFromFile);
             vec![!is_absent]
         });
     }
@@ -87,7 +89,7 @@ pub fn count_files<'a>(
 /// Keeps the doubts about renames after a file of a mirror was counted, since its files from before a rename can be read last. `before`
 /// has the counts without this file, and `stored` those of the last reading.
 pub fn keep_renames(seen: &mut SeenFields, before: &SeenFields, stored: &SeenFields, notices: &[Notice]) {
-    let has_unknown = notices.iter().any(|notice| notice.kind == NoticeKind::Ignored);
+    let has_unknown = notices.iter().any(|notice| notice.code == NoticeCode::ColumnIgnored);
     for (key, presence) in &mut seen.features {
         let renamed_in = |counts: &SeenFields| {
             counts

@@ -5,9 +5,8 @@ use arrow::{
     compute::min,
     datatypes::TimestampMicrosecondType,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Replica;
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{Action, Notice, NoticeCode, TimestampUs, ViewDefinition, phrase};
 
 /// Returns the notice for rows that are written to a version without the features of a backfill. It reads no stored row: only rows from
 /// before the backfill can replace its copies. `earliest` returns the least event time of the written rows.
@@ -26,11 +25,15 @@ pub(super) fn notice_of_lost_values(
     if earliest()? > fill.commit_time {
         return None;
     }
-    Some(replaced(format!(
-        "{view} lacks features of {filled}, such as `{}`, so a row that is written again loses its backfilled values; write to {filled} \
-         with all features, or run `lineate fill {} --values FILE` again afterwards",
-        lacking.name, filled.name
-    )))
+    Some(Notice::new(
+        NoticeCode::BackfillLost,
+        phrase!(
+            "{view} lacks features of {filled}, such as `{}`, so a row that is written again loses its backfilled values; write to {filled} \
+             with all features, or run {fill_values} again afterwards",
+            lacking.name;
+            fill_values = Action::fill_values(&filled.name)
+        ),
+    ))
 }
 
 /// Returns that notice for pushed rows, which have their stored columns.
@@ -43,15 +46,10 @@ pub(super) fn notice_of_push(replica: &Replica, view: &ViewDefinition, rows: &Re
 
 /// Returns the notice about loaded rows that lose to stored ones.
 pub(super) fn notice_of_outranked(view: &ViewDefinition, rows: u64) -> Option<Notice> {
-    let message = format!(
-        "loaded rows lose to stored versions that were created or pushed later; to add a feature to all versions, run `lineate fill {} \
-         --values FILE`; to correct them, give the rows a later created time",
-        view.name
+    let message = phrase!(
+        "loaded rows lose to stored versions that were created or pushed later; to add a feature to all versions, run \
+         {fill_values}; to correct them, give the rows a later created time";
+        fill_values = Action::fill_values(&view.name)
     );
-    (rows > 0).then(|| Notice { rows, ..replaced(message) })
-}
-
-/// A notice about rows that take the place of others.
-pub(super) fn replaced(message: String) -> Notice {
-    Notice { kind: NoticeKind::Replaced, file: String::new(), column: String::new(), message, rows: 0 }
+    (rows > 0).then(|| Notice::new(NoticeCode::Outranked, message).with_rows(rows))
 }

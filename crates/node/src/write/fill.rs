@@ -57,8 +57,8 @@ use lineate_state::{
     meta::Meta,
 };
 use lineate_types::{
-    Action, BucketRange, ClockCorrections, HistoryId, MatchMode, Problem, TimestampUs, ViewDefinition,
-    Withdrawals, phrase,
+    Action, BucketRange, ClockCorrections, HistoryId, MatchMode, Notice, NoticeCode, Problem, TimestampUs,
+    ViewDefinition, Withdrawals, phrase,
 };
 
 pub(crate) use self::events::event_origins;
@@ -69,7 +69,7 @@ use self::{
 use super::{CopyGuard, copy_guard::CommittedCopies, progress::report_segments};
 use crate::{
     Error, Result,
-    api::{FilledSource, Notice, NoticeKind, OnProgress, Progress},
+    api::{FilledSource, OnProgress, Progress},
 };
 
 /// How many features without values a notice names.
@@ -554,38 +554,29 @@ impl Reader {
         let Versions { from, to } = &self.versions;
         let mut notices = self.intake.notices().of_file("");
         if self.has_tied_events.load(Ordering::Relaxed) {
-            notices.push(Notice {
-                kind: NoticeKind::Converted,
-                file: String::new(),
-                column: String::new(),
-                message: TIED_EVENTS.to_owned(),
-                rows: 0,
-            });
+            notices.push(Notice::new(NoticeCode::TiedEvents, TIED_EVENTS));
         }
         if let Some(column) = to.created_time.as_ref().filter(|_| without_created > 0) {
-            notices.push(Notice {
-                kind: NoticeKind::Converted,
-                file: String::new(),
-                column: column.to_string(),
-                message: format!(
+            notices.push(Notice::new(
+                NoticeCode::KnownLater,
+                phrase!(
                     "null in {without_created} of {rows} rows of {from}; these count as known from now on, and training sets \
-                     with `--mode event` also find them for earlier labels"
+                     with {mode} also find them for earlier labels";
+                    mode = Action::mode("event")
                 ),
-                rows: 0,
-            });
+            ).in_column(column.to_string()));
         }
         let counts_from_writing = rows > 0 && from.created_time.is_none() && to.known_after().is_none();
         if let Some(column) = to.created_time.as_ref().filter(|_| counts_from_writing) {
-            notices.push(Notice {
-                kind: NoticeKind::Converted,
-                file: String::new(),
-                column: column.to_string(),
-                message: format!(
+            notices.push(Notice::new(
+                NoticeCode::KnownLater,
+                phrase!(
                     "{from} has no created times, so its rows count as known from when they were written to it; for earlier \
-                     labels, ingest the files again if they have this column (`--again`), or use `--mode event`"
+                     labels, ingest the files again if they have this column ({again}), or use {mode}";
+                    again = Action::option_again(),
+                    mode = Action::mode("event")
                 ),
-                rows: 0,
-            });
+            ).in_column(column.to_string()));
         }
         let unknown = to.features.iter().filter(|feature| same_feature(from, to, feature).is_none());
         let unknown: Vec<String> = unknown.map(|feature| format!("`{}`", feature.name)).collect();
@@ -597,16 +588,13 @@ impl Reader {
                 true => "; if one was renamed, add `was:` with its old name to the definition",
                 false => "",
             };
-            notices.push(Notice {
-                kind: NoticeKind::Empty,
-                file: String::new(),
-                column: String::new(),
-                message: format!(
+            notices.push(Notice::new(
+                NoticeCode::FeaturesNull,
+                format!(
                     "null in the rows of {from}, which has no such features: {}{more}{renamed}",
                     named.join(", ")
                 ),
-                rows: 0,
-            });
+            ));
         }
         notices
     }

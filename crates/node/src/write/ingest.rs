@@ -24,7 +24,6 @@ use futures::future::Either;
 use lineate_bulk::{
     Dating, ErasedRows, LoadCommit, LoadPolicy, LoadWriter, RuleCheck, Screen, StagedLoad, WrittenRows,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     read::dating::{Edits, Sending},
@@ -34,8 +33,8 @@ use lineate_state::{
     command::{Command, LoadKind},
 };
 use lineate_types::{
-    Action, EventIdentity, Hash, Past, Problem, Requester, SessionPosition, TimestampUs, ViewDefinition,
-    phrase,
+    Action, EventIdentity, Hash, Notice, NoticeCode, Past, Problem, Requester, SessionPosition, TimestampUs,
+    ViewDefinition, phrase,
 };
 
 pub(crate) use self::totals::warning_of_loaded_totals;
@@ -542,14 +541,11 @@ impl Written<'_> {
 
 /// Returns a notice about a file that is loaded again, although the request does not say so.
 fn loaded_for_features(view: &ViewDefinition, path: &str) -> Notice {
-    Notice {
-        kind: NoticeKind::Replaced,
-        file: path.to_owned(),
-        column: String::new(),
-        message: format!(
+    Notice::new(
+        NoticeCode::LoadedAgain,
+        format!(
             "loaded again, since {view} has features that it lacked when the file was loaded before; its rows replace \
              later ones with the same keys and times, so load those again, too"
         ),
-        rows: 0,
-    }
+    ).in_file(path)
 }

@@ -9,9 +9,9 @@ use lineate_state::{
     catalog::Catalog,
     meta::{LoadState, Meta},
 };
-use lineate_types::{EventIdentity, Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
-
-use crate::api::{Notice, NoticeKind};
+use lineate_types::{
+    EventIdentity, Hash, HistoryId, Notice, NoticeCode, TimestampUs, ViewDefinition, ViewId,
+};
 
 /// Of some files that a view has, those that were only loaded when it lacked some of its features. In their rows, these are null.
 pub(super) fn loaded_without_features(
@@ -85,8 +85,6 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
     let fills =
         meta.filling_loads_of(view.history).map(|(_, load)| load).filter(|load| !load.kind().names_files());
     let last_loaded = loads.chain(fills).map(|load| load.commit_time).max();
-    let notice =
-        |kind, message| Notice { kind, file: String::new(), column: String::new(), message, rows: 0 };
     let mut notices = Vec::new();
     let replaces = replaces_its_rows(meta.catalog(), view);
     if replaces && last_written > last_loaded {
@@ -95,7 +93,7 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
             "{view} got other rows after these files; if {same} are the same, the later rows win until \
              the files are loaded again"
         );
-        notices.push(notice(NoticeKind::Replaced, message));
+        notices.push(Notice::new(NoticeCode::Outranked, message));
     }
     if !loaded_without_features(&meta, view, files.iter().copied()).is_empty() {
         let why = match replaces {
@@ -109,7 +107,7 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
             ),
             false => format!("features that {view} got after these files are null in their rows; {why}"),
         };
-        notices.push(notice(NoticeKind::Empty, message));
+        notices.push(Notice::new(NoticeCode::FeaturesNull, message));
     }
     notices
 }
@@ -117,16 +115,13 @@ pub(super) fn notices(replica: &Replica, view: &ViewDefinition, files: &BTreeSet
 /// Returns a notice if a file is the copy of a Delta table, and the view may have the rows of an earlier version.
 pub(super) fn reloaded_table(replica: &Replica, view: &ViewDefinition, path: &str) -> Option<Notice> {
     let is_reloaded = path.contains(" (Delta version ") && last_commit(replica, view.history).is_some();
-    is_reloaded.then(|| Notice {
-        kind: NoticeKind::Replaced,
-        file: path.to_owned(),
-        column: String::new(),
-        message: format!(
+    is_reloaded.then(|| Notice::new(
+        NoticeCode::DeletedRowsStay,
+        format!(
             "the earlier rows of {view} stay, even if they were deleted from the table; to keep the view equal to the table, give it a \
              source with `changes: mirror`"
         ),
-        rows: 0,
-    })
+    ).in_file(path))
 }
 
 /// Whether a history has got other rows since it last got one of these files.

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use lineate_intake::Notice;
 use lineate_replica::{
     Replica,
     read::dating::{Edits, Sender},
 };
 use lineate_state::{command::Command, meta::Meta};
-use lineate_types::{HistoryId, Past, Principal, TimestampUs, ViewDefinition};
+use lineate_types::{HistoryId, Notice, NoticeCode, Past, Principal, TimestampUs, ViewDefinition};
 
-use super::backfills::{notice_of_outranked, replaced};
+use super::backfills::notice_of_outranked;
 use crate::{Error, Result};
 
 /// `requested` is what the push itself says.
@@ -85,20 +84,23 @@ pub(super) fn notices_of_edits(
     is_push: bool,
 ) -> Vec<Notice> {
     let notice =
-        |rows: u64, message: &str| (rows > 0).then(|| Notice { rows, ..replaced(message.to_owned()) });
+        |code, rows: u64, message: &str| (rows > 0).then(|| Notice::new(code, message).with_rows(rows));
     // With a delay, that is the ordinary way to push a correction, and there is no other choice.
     let has_choice = !(is_push && view.known_after().is_some());
     let dated = notice(
+        NoticeCode::CountsFromNow,
         edits.dated,
         "changes without a later created time count from now on, and earlier labels keep their values; to correct those, too, write \
          the rows again with `past: restate`",
     );
     let restated = notice(
+        NoticeCode::ChangesPast,
         edits.restated,
         "changes without a later created time have restated what earlier labels get, which leaks unless they repair a mistake; \
          `past: keep` lets such rows count from when they are written, and `past: restate` on the write accepts this",
     );
     let left_out = notice(
+        NoticeCode::RowsReplaced,
         edits.left_out,
         "left out, because a version with a later created time replaces them before they count; to correct that version, state its \
          created time or a later one",

@@ -14,7 +14,7 @@ use arrow::array::{BooleanBufferBuilder, RecordBatch};
 use bytes::Bytes;
 use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
-use lineate_intake::{Intake, Notice, Reading};
+use lineate_intake::{Intake, Reading};
 use lineate_replica::{
     ErasedEntities, MemoryLimit, Replica, RequestMemory, event_turns::CommitLock, rules::Breaches,
 };
@@ -29,7 +29,8 @@ use lineate_state::{
     command::{Command, Reply, Request, SourceStep, Write},
 };
 use lineate_types::{
-    FileOptions, HistoryId, Past, Principal, SessionPosition, TimestampUs, ViewDefinition, ViewId, limits,
+    FileOptions, HistoryId, Notice, Past, Principal, SessionPosition, TimestampUs, ViewDefinition, ViewId,
+    limits,
 };
 use parking_lot::Mutex;
 use tokio::{

@@ -8,9 +8,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use lineate_types::Hash;
-
-use crate::api::{Notice, NoticeKind};
+use lineate_types::{Hash, Notice, NoticeCode};
 
 /// Loads and training sets whose notices are kept.
 const RECORDS: usize = 256;
@@ -36,15 +34,10 @@ impl RecentNotices {
         let recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match recent.iter().rev().find(|(known, _)| *known == hashes) {
             Some((_, notices)) => notices.clone(),
-            None => vec![Notice {
-                kind: NoticeKind::Unknown,
-                file: String::new(),
-                column: String::new(),
-                message:
-                    "this was done before, and the server no longer knows what was left out or converted"
-                        .into(),
-                rows: 0,
-            }],
+            None => vec![Notice::new(
+                NoticeCode::NoticesLeftOut,
+                "this was done before, and the server no longer knows what was left out or converted",
+            )],
         }
     }
 }
@@ -60,6 +53,9 @@ mod tests {
         records.iter().for_each(|record| notices.keep(*record, Vec::new()));
         assert_eq!(notices.of(records[RECORDS]), []);
         assert_eq!(notices.of(records[1]), []);
-        assert_eq!(notices.of(records[0]).first().map(|notice| notice.kind), Some(NoticeKind::Unknown));
+        assert_eq!(
+            notices.of(records[0]).first().map(|notice| notice.code),
+            Some(NoticeCode::NoticesLeftOut)
+        );
     }
 }

@@ -13,14 +13,14 @@ use lineate_bulk::{
     Dating, Doubt, ErasedRows, Fate, HeldRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck,
     StagedLoad, WrittenLoad,
 };
-use lineate_intake::{Intake, Notice, NoticeKind};
+use lineate_intake::Intake;
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     rules::{self, Breaches, Rules},
 };
 use lineate_segment::schema::ViewSchema;
 use lineate_state::command::{FilledFrom, LoadKind};
-use lineate_types::{TimestampUs, ViewDefinition, limits};
+use lineate_types::{Action, Notice, NoticeCode, Phrase, TimestampUs, ViewDefinition, limits, phrase};
 use tokio::task::spawn_blocking;
 
 use super::{CopyGuard, Versions, copy_guard::CommittedCopies, progress::report_segments, receivers};
@@ -101,25 +101,28 @@ fn earlier_versions(replica: &Replica, to: &ViewDefinition) -> Vec<Notice> {
     others.map(|other| other.view).filter(|view| view.history != to.history).map(notice).collect()
 }
 
-fn advice(doubt: Doubt) -> &'static str {
+fn advice(doubt: Doubt) -> Phrase {
     match doubt {
         Doubt::Order => {
-            "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these"
+            "rows stay held, because others with the same keys and times may be later; load the right ones, or discard these".into()
         }
         Doubt::Delay => {
             "rows stay held, because their created times may be stated, or follow from the delay of another version; write them to \
-             the newest version, and discard these"
+             the newest version, and discard these".into()
         }
         Doubt::Revision => {
-            "events without a created time stay held, because they could hide later corrections while their view is read in \
-             revision 1, or up to 5 without an identity; if they pass the rules, write them again, or upgrade all nodes, run `lineate apply --upgrade`, retire the \
-             earlier versions of its services, and repeat this"
+            phrase!(
+                "events without a created time stay held, because they could hide later corrections while their view is read in \
+                 revision 1, or up to 5 without an identity; if they pass the rules, write them again, or upgrade all nodes, run {apply_upgrade}, retire the \
+                 earlier versions of its services, and repeat this";
+                apply_upgrade = Action::apply_upgrade()
+            )
         }
     }
 }
 
-fn held_notice(message: String, rows: u64) -> Notice {
-    Notice { kind: NoticeKind::Held, file: String::new(), column: String::new(), message, rows }
+fn held_notice(message: impl Into<Phrase>, rows: u64) -> Notice {
+    Notice::new(NoticeCode::RowsHeld, message).with_rows(rows)
 }
 
 impl Release {
@@ -210,11 +213,11 @@ impl Release {
     fn notices(&self) -> Vec<Notice> {
         let replaced =
             "held rows are not released, because later rows with their keys and times have replaced them";
-        let own = [(replaced, self.replaced)]
+        let own = [(Phrase::from(replaced), self.replaced)]
             .into_iter()
             .chain(self.undecided.iter().map(|(doubt, rows)| (advice(*doubt), *rows)))
             .filter(|(_, rows)| *rows > 0)
-            .map(|(what, rows)| held_notice(what.to_owned(), rows));
+            .map(|(what, rows)| held_notice(what, rows));
         self.rules.iter().flat_map(|rules| rules.notices(&self.breaches, "")).chain(own).collect()
     }
 

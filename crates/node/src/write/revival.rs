@@ -2,11 +2,10 @@
 //!
 //! The store does not remember these events, since they tell whom a person dealt with. It only knows the periods that they were in.
 
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Replica;
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::rows::History;
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{Notice, NoticeCode, TimestampUs, ViewDefinition};
 
 /// The event times at which erasures of second keys may have taken replaced versions from a view. The bounds are inclusive.
 pub struct RevivalPeriods(Vec<(TimestampUs, TimestampUs)>);
@@ -50,15 +49,11 @@ impl RevivalPeriods {
     /// Warns if new segments with old data can have such a version.
     pub(super) fn notice(&self, segments: &[SegmentInfo]) -> Option<Notice> {
         let may_revive = segments.iter().any(|one| self.overlaps(one.event_times.min, one.event_times.max));
-        may_revive.then(|| Notice {
-            kind: NoticeKind::Replaced,
-            file: String::new(),
-            column: String::new(),
-            message: "events of this period were erased by a second key; if one of these rows is an earlier version of such an \
-                      event, it counts again, so delete that event"
-                .to_owned(),
-            rows: 0,
-        })
+        may_revive.then(|| Notice::new(
+            NoticeCode::ErasedEventsReturn,
+            "events of this period were erased by a second key; if one of these rows is an earlier version of such an \
+                      event, it counts again, so delete that event",
+        ))
     }
 
     fn overlaps(&self, oldest: TimestampUs, newest: TimestampUs) -> bool {

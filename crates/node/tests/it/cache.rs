@@ -157,7 +157,7 @@ async fn load_at(node: &Node, ids: &[String], time: TimestampUs) -> (TimestampUs
     let request = load_request(node, ids.iter().map(line).collect()).await;
     let report = node.writes().ingest(&tester(), request, Arc::new(|_| ())).await.expect("loads");
     folded(node).await;
-    (report.commit_time, report.notices.into_iter().map(|notice| notice.message).collect())
+    (report.commit_time, report.notices.into_iter().map(|notice| notice.message.to_string()).collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]

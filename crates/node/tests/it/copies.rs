@@ -17,8 +17,8 @@ use lineate_segment::{
 };
 use lineate_state::{catalog::authored::Definitions, level::Level};
 use lineate_types::{
-    BucketRange, EntityKey, ErrorKind, HasKind, HistoryId, KeyValue, Requester, TimestampUs, ViewDefinition,
-    limits,
+    BucketRange, EntityKey, ErrorKind, HasKind, HistoryId, KeyValue, NoticeCode, Requester, TimestampUs,
+    ViewDefinition, limits,
 };
 use serde_json::{Value, json};
 
@@ -420,8 +420,8 @@ async fn the_plan_warns_if_the_events_of_the_window_do_not_fit() {
     recent["paid_at"] = json!(node.time().now().to_string());
     write(&node, payments(1..10, 1) + &format!("{recent}\n{recent}\n")).await;
     let plan = node.definitions().apply(&tester(), &parsed(with_copy()), true).await.expect("plans");
-    let details =
-        plan.changes.iter().find(|change| change.name == "stats@v1").expect("is new").details.join("\n");
-    assert!(details.contains("about 2 events") && details.contains("do not fit"), "{details}");
+    let change = plan.changes.iter().find(|change| change.name == "stats@v1").expect("is new");
+    assert!(change.details.concat().contains("about 2 events"), "{change:?}");
+    assert!(change.notices.iter().any(|notice| notice.code == NoticeCode::CacheTooSmall), "{change:?}");
     node.shutdown().await.expect("stops");
 }

@@ -15,8 +15,8 @@ use datafusion::{
     },
     optimizer::{AnalyzerRule, analyzer::resolve_grouping_function::ResolveGroupingFunction},
 };
-use lineate_node::sql::WRONG_VALUES;
-use lineate_types::DIVIDED_LENGTH;
+use lineate_node::sql::QueryDoubts;
+use lineate_types::{DIVIDED_LENGTH, Notice, NoticeCode};
 
 use super::{
     Rules,
@@ -31,7 +31,6 @@ use super::{
 const DIVISION: &str =
     "`/` of two integers drops the fraction, so 3 / 12 is 0; write `CAST(a AS DOUBLE) / b` for 0.25";
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
-const MERGED_KEYS: &str = "if a subquery compares two values that differ only in an operator, such as `a + b` and `a - b`, with the outer query, this revision computes only one of them; run `lineate apply --upgrade`, or write `b + a` for the first";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `coalesce(CAST(doc ->> 'a' AS DOUBLE), 0)`";
 const ORDER_OF_TEXTS: &str = "a field of JSON is ordered as a text here, so 12 is less than 7; write `CAST(doc ->> 'a' AS DOUBLE)` for numbers, or `AS VARCHAR` if it has texts";
@@ -40,7 +39,8 @@ const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `
 const AMOUNT_DIGITS: u8 = 12;
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.
-pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<BTreeSet<String>> {
+pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<Vec<Notice>> {
+    let mut warnings = Vec::new();
     let coerced = |expression: Expr| expression.transform_up(|part| released::coerce(part, schema));
     let mut found = of_expression(&coerced(written.clone())?.data, schema)?;
     if written
@@ -50,7 +50,7 @@ pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> Engi
     }
     if let Ok(Transformed { data: typed, .. }) = choose_types(written.clone(), schema, rules) {
         if rules.revision.computes_exactly() {
-            found.extend(lost::in_expression(&typed, schema));
+            warnings.extend(lost::in_expression(&typed, schema));
         }
         typed.apply(|part| {
             found.extend(of_small_product(part, schema));
@@ -62,7 +62,9 @@ pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> Engi
     if marked.and_then(|marked| casts_text_to_integer(&marked.data, schema)).unwrap_or(false) {
         found.insert(TEXT_AS_INTEGER.to_owned());
     }
-    Ok(found)
+    warnings.extend(found.into_iter().map(|pitfall| Notice::new(NoticeCode::SqlPitfall, pitfall)));
+    warnings.sort_by(|one, other| one.message.cmp(&other.message));
+    Ok(warnings)
 }
 
 /// The warning if a part is a product of decimals whose places leave no room for ordinary amounts.
@@ -132,20 +134,13 @@ fn of_expression(expression: &Expr, schema: &DFSchema) -> EngineResult<BTreeSet<
 }
 
 /// The warnings about an analyzed plan.
-pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<BTreeSet<String>> {
-    let mut found = BTreeSet::new();
-    for name in confused_names(plan)? {
-        found.insert(format!(
-            "{WRONG_VALUES}: a subquery compares one of several columns named `{name}` with the outer query, and this revision can take the wrong one; run `lineate apply --upgrade`, or rename it first, as in `JOIN (SELECT {name} AS other FROM …)`"
-        ));
-    }
+pub(crate) fn of_plan(plan: &LogicalPlan) -> EngineResult<QueryDoubts> {
+    let mut found = QueryDoubts { confused_names: confused_names(plan)?, ..QueryDoubts::default() };
     plan.apply_with_subqueries(|operator| {
-        if has_merged_keys(operator) {
-            found.insert(format!("{WRONG_VALUES}: {MERGED_KEYS}"));
-        }
+        found.has_merged_keys |= has_merged_keys(operator);
         let schema = merge_schema(&operator.inputs());
         operator.apply_expressions(|expression| {
-            found.extend(of_expression(expression, &schema)?);
+            found.pitfalls.extend(of_expression(expression, &schema)?);
             Ok(TreeNodeRecursion::Continue)
         })
     })?;

@@ -19,7 +19,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
     sql::{parser::Statement, sqlparser::ast},
 };
-use lineate_node::sql::CAST_TO_TIME;
+use lineate_node::sql::{CAST_TO_TIME, QueryDoubts};
 use lineate_types::{Name, ViewId};
 
 use super::{
@@ -166,15 +166,15 @@ impl Planned {
     }
 
     /// What the author of a derived view should know about its operators.
-    pub(super) fn warnings(&self) -> Result<BTreeSet<String>> {
+    pub(super) fn warnings(&self) -> Result<QueryDoubts> {
         let analyzed = self.state.analyzer().execute_and_check(
             self.plan.clone(),
             self.state.config_options(),
             |_, _| {},
         )?;
         let mut found = warnings::of_plan(&analyzed)?;
-        found.extend(warnings::of_ordered_fields(&self.plan)?);
-        found.extend(warnings::of_lost_digits(
+        found.pitfalls.extend(warnings::of_ordered_fields(&self.plan)?);
+        found.pitfalls.extend(warnings::of_lost_digits(
             &self.plan,
             Rules::of(self.session.revision),
             true,

@@ -11,6 +11,7 @@ use std::{
 };
 
 use datafusion::common::TableReference;
+use lineate_node::sql::QueryDoubts;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
 use lineate_types::{
     Action, EntityKey, ErrorCode, ErrorKind, HasKind, Name, Phrase, Revision, TimestampUs, ViewDefinition,
@@ -98,7 +99,7 @@ pub(crate) enum ToHost {
     Inputs(#[n(0)] BTreeMap<usize, Vec<String>>),
     /// What the author of a derived view should know about its operators.
     #[n(10)]
-    Warnings(#[n(0)] BTreeSet<String>),
+    Warnings(#[n(0)] QueryDoubts),
     /// The key that each column of a derived view passes on, if its query keeps entities apart.
     #[n(11)]
     PassedKeys(#[n(0)] Vec<Option<String>>),

@@ -11,9 +11,8 @@ use arrow::{
     array::{ArrayRef, TimestampMicrosecondArray},
     datatypes::{Field, FieldRef, Schema, SchemaRef},
 };
-use lineate_intake::Notice;
 use lineate_segment::schema::{arrow_field, timestamp_type};
-use lineate_types::{DataType, Name, OnDemand, OnDemandFeature, Revision, TimestampUs};
+use lineate_types::{DataType, Name, Notice, OnDemand, OnDemandFeature, Revision, TimestampUs};
 
 use super::row_expression::{ExpressionSource, ROWS_AT_ONCE, RowExpression};
 use crate::{Error, Result, expressions::CompileExpression};

@@ -1,8 +1,7 @@
 //! Rows that answers about the past lack, because a retention removed them.
 
-use lineate_intake::{Notice, NoticeKind};
 use lineate_state::rows::Rows;
-use lineate_types::TimestampUs;
+use lineate_types::{Notice, NoticeCode, TimestampUs};
 
 use super::ServicePlan;
 
@@ -15,15 +14,12 @@ pub fn removed_rows(rows: &Rows, plan: &ServicePlan, at: TimestampUs) -> Vec<Not
         let before = removals.into_iter().flatten().map(|removal| removal.before).max()?;
         let what = if view.aggregates().is_some() { "events" } else { "rows" };
         let is_needed = view.reach().is_none_or(|reach| at.saturating_sub(reach) < before);
-        is_needed.then(|| Notice {
-            kind: NoticeKind::Removed,
-            file: String::new(),
-            column: String::new(),
-            message: format!(
+        is_needed.then(|| Notice::new(
+            NoticeCode::RemovedByRetention,
+            format!(
                 "{what} of {view} from before {before} were removed by its retention, and are missing for earlier times"
             ),
-            rows: 0,
-        })
+        ))
     });
     let mut removed: Vec<Notice> = removed.collect();
     // A service can use a view twice.

@@ -12,9 +12,8 @@ use arrow::{
     compute::concat,
     datatypes::{DataType as ArrowType, SchemaRef},
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_storage::catch_panic;
-use lineate_types::{ErrorKind, HasKind, Revision};
+use lineate_types::{ErrorKind, HasKind, Notice, NoticeCode, Revision};
 
 use crate::{
     Error, Result,
@@ -124,7 +123,7 @@ impl RowExpression {
         let message = format!(
             "`{name}`, {role}, failed {times} and was null instead; run it in a query to see why, such as an overflow or a division by zero"
         );
-        Some(Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 })
+        Some(Notice::new(NoticeCode::ExpressionFailed, message).with_cause(times))
     }
 
     /// The cause is not logged, because it quotes values.

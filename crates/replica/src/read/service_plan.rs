@@ -13,7 +13,8 @@ use arrow::{
 use lineate_segment::schema::{EntityKeys, arrow_field};
 use lineate_state::catalog::Catalog;
 use lineate_types::{
-    DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, Pooling, ServiceDefinition, ViewDefinition,
+    DataType, EntityKey, KeyColumn, KeyFeature, KeyType, Name, Notice, Pooling, ServiceDefinition,
+    ViewDefinition,
 };
 
 use super::{EventPlan, KeyLists, OnDemandInput, OnDemandPlan};
@@ -242,18 +243,18 @@ impl ServicePlan {
     }
 
     /// A notice for each expression that has failed since this plan was resolved. Those of shared views are private, and not quoted.
-    pub fn failure_notices(&self) -> Vec<lineate_intake::Notice> {
+    pub fn failure_notices(&self) -> Vec<Notice> {
         let mut notices = Vec::new();
         for ViewPlan { view, events, .. } in &self.views {
             let mut failures = events.iter().flat_map(|events| events.failures());
             let owner = &view.project;
             if *owner == self.service.project {
                 notices.extend(failures);
-            } else if let Some(mut notice) = failures.next() {
-                notice.message = format!(
+            } else if let Some(notice) = failures.next() {
+                let message = format!(
                     "an expression in the aggregates of {owner}/{view} failed and was null instead; ask project `{owner}` to check them"
                 );
-                notices.push(notice);
+                notices.push(Notice::new(notice.code, message));
             }
         }
         notices.extend(self.on_demand.iter().flat_map(|features| features.failures()));

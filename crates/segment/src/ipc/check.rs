@@ -1,7 +1,7 @@
 //! Checks what a message declares before Arrow relies on it.
 
 use arrow::ipc;
-use lineate_types::limits;
+use lineate_types::{limits, phrase};
 
 use super::IpcLimits;
 use crate::{Error, Result};
@@ -14,7 +14,7 @@ const STORED: i64 = -1;
 const LZ4_RATIO: usize = 255;
 
 pub(super) fn damaged(why: impl Into<String>) -> Error {
-    Error::Format(format!("arrow data is damaged: {}", why.into()))
+    Error::Format(phrase!("arrow data is damaged: {}", why.into()))
 }
 
 /// Parses a header, and checks its flatbuffer.
@@ -22,7 +22,7 @@ pub(super) fn message(header: &[u8]) -> Result<ipc::Message<'_>> {
     let message = ipc::root_as_message(header).map_err(|cause| damaged(cause.to_string()))?;
     match message.version() {
         ipc::MetadataVersion::V4 | ipc::MetadataVersion::V5 => Ok(message),
-        other => Err(Error::Format(format!(
+        other => Err(Error::Format(phrase!(
             "arrow metadata of version {} is not supported; write version 5",
             other.0
         ))),

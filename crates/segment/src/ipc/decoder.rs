@@ -14,6 +14,7 @@ use arrow::{
 };
 use bytes::Bytes;
 use lineate_storage::catch_panic;
+use lineate_types::phrase;
 
 use super::{IpcLimits, check};
 use crate::{Error, Result};
@@ -88,7 +89,7 @@ impl IpcDecoder {
             MessageHeader::NONE => Ok(None),
             other => {
                 let kind = other.variant_name().unwrap_or("unknown");
-                Err(Error::Format(format!("arrow messages of type `{kind}` are not supported")))
+                Err(Error::Format(phrase!("arrow messages of type `{kind}` are not supported")))
             }
         }
     }
@@ -178,7 +179,7 @@ impl std::fmt::Debug for IpcDecoder {
 }
 
 fn lacks(what: &str) -> Error {
-    Error::Format(format!("arrow data is damaged: a message has no {what}"))
+    Error::Format(phrase!("arrow data is damaged: a message has no {what}"))
 }
 
 fn too_many(what: &'static str, limit: usize) -> Error {
@@ -189,7 +190,7 @@ fn too_many(what: &'static str, limit: usize) -> Error {
 fn guarded<T>(decode: impl FnOnce() -> std::result::Result<T, ArrowError>) -> Result<T> {
     match catch_panic(decode) {
         Ok(Ok(decoded)) => Ok(decoded),
-        Ok(Err(cause)) => Err(Error::Format(format!("arrow data is damaged: {cause}"))),
+        Ok(Err(cause)) => Err(Error::Format(phrase!("arrow data is damaged: {cause}"))),
         Err(_) => Err(Error::Format("arrow data is damaged: it cannot be decoded".into())),
     }
 }

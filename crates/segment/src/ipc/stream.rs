@@ -9,6 +9,7 @@ use arrow::{
     },
 };
 use bytes::Bytes;
+use lineate_types::phrase;
 
 use super::{
     IpcDecoder, IpcLimits,
@@ -78,7 +79,7 @@ pub fn decode_ipc_stream(bytes: &Bytes, limits: IpcLimits) -> Result<(SchemaRef,
         }
     }
     if !rest.is_empty() {
-        return Err(Error::Format(format!("{} bytes follow the end of the arrow stream", rest.len())));
+        return Err(Error::Format(phrase!("{} bytes follow the end of the arrow stream", rest.len())));
     }
     let schema = decoder.schema().cloned();
     let schema = schema.ok_or_else(|| Error::Format("the arrow stream has no schema".into()))?;
@@ -91,7 +92,7 @@ fn take(rest: &mut Bytes, length: usize) -> Option<Bytes> {
 }
 
 fn truncated(why: &str) -> Error {
-    Error::Format(format!("the arrow stream is truncated: {why}"))
+    Error::Format(phrase!("the arrow stream is truncated: {why}"))
 }
 
 /// Encodes a batch as a complete Arrow IPC stream. Equal batches have equal bytes.

@@ -1,18 +1,21 @@
 //! Plans and applies definition files.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use lineate_node::{
     api::{DefinitionChanges, Intent, OnProgress, PlanGuard},
-    refresh::{ONLY_KEPT_ROWS, plan_queries},
+    refresh::plan_queries,
 };
 use lineate_proto::v1::{
     ApplyRequest, Plan, PlanEvent,
     plan::{self, Change, Kind},
     plan_event::Event,
 };
-use lineate_state::catalog::{ChangeKind, ChangedAnswers, Revising, authored};
-use lineate_types::{AccessRole, Name, Requester};
+use lineate_state::catalog::{self, ChangeKind, ChangedAnswers, Revising, authored};
+use lineate_types::{AccessRole, Name, Notice, NoticeCode, Requester, Severity};
 
 use super::{
     first_project::{self, SecondProject},
@@ -20,7 +23,7 @@ use super::{
 };
 use crate::{
     App, Result, blocking,
-    messages::parse,
+    messages::{actions, parse, texts},
     streams::{Events, work},
 };
 
@@ -73,7 +76,7 @@ struct Prepared {
     intent: Intent,
     revising: Revising,
     /// By the name of their derived view.
-    query_warnings: BTreeMap<Name, Vec<String>>,
+    query_warnings: BTreeMap<Name, Vec<Notice>>,
 }
 
 impl Prepared {
@@ -132,8 +135,9 @@ impl Prepared {
             let warnings = name.and_then(|name| query_warnings.get(&name)).into_iter().flatten();
             // The author may want just the rows that are kept.
             let is_unchanged = change.kind == i32::from(Kind::Unchanged);
-            let warnings = warnings.filter(|warning| !(is_unchanged && warning.starts_with(ONLY_KEPT_ROWS)));
-            change.details.extend(warnings.map(|warning| format!("warning: {warning}")));
+            let warnings =
+                warnings.filter(|warning| !(is_unchanged && warning.code == NoticeCode::OnlyKeptRows));
+            add_notices(change, warnings.cloned());
         }
         watches::warn_of_gates(&app, &definitions, &mut plan);
         watches::warn_of_approvers(&app, &definitions, &mut plan).await?;
@@ -157,20 +161,8 @@ fn plan_message(project: &Name, applied: DefinitionChanges, revising: Revising) 
         rows: old.rows,
         all: old.all,
     });
-    let changes = applied.changes.into_iter().map(|change| Change {
-        kind: match change.kind {
-            ChangeKind::New => Kind::New,
-            ChangeKind::Changed => Kind::Changed,
-            ChangeKind::Unchanged => Kind::Unchanged,
-        }
-        .into(),
-        what: change.what.to_owned(),
-        name: change.name,
-        details: change.details,
-        consequences: change.breaks,
-    });
     Plan {
-        changes: changes.collect(),
+        changes: applied.changes.into_iter().map(change_message).collect(),
         applied: applied.applied,
         repeated: applied.repeated,
         catalog_version: applied.catalog_version,
@@ -178,5 +170,40 @@ fn plan_message(project: &Name, applied: DefinitionChanges, revising: Revising) 
         old_rows: old_rows.collect(),
         latest_revision: revising.latest.number(),
         project: project.to_string(),
+    }
+}
+
+fn change_message(change: catalog::Change) -> Change {
+    let kind = match change.kind {
+        ChangeKind::New => Kind::New,
+        ChangeKind::Changed => Kind::Changed,
+        ChangeKind::Unchanged => Kind::Unchanged,
+    };
+    let background: BTreeSet<&String> = change.background.iter().collect();
+    let news = change.details.iter().filter(|detail| kind != Kind::Unchanged && !background.contains(detail));
+    let mut message = Change {
+        kind: kind.into(),
+        what: change.what.to_owned(),
+        name: change.name,
+        news: news.cloned().collect(),
+        details: change.details,
+        notices: Vec::new(),
+        consequences: texts(&change.breaks),
+        actions: actions(&change.breaks),
+        lacks_rows: change.lacks_rows,
+        next_step: change.next_step.as_ref().map(Into::into),
+    };
+    add_notices(&mut message, change.notices);
+    message
+}
+
+/// Adds notices to a change. Its `details` have them as text, too.
+pub(super) fn add_notices(change: &mut Change, notices: impl IntoIterator<Item = Notice>) {
+    for notice in notices {
+        change.details.push(match notice.code.severity() {
+            Severity::Note => notice.message.to_string(),
+            Severity::Warning => format!("warning: {}", notice.message),
+        });
+        change.notices.push(notice.into());
     }
 }

@@ -188,7 +188,9 @@ impl<'a> Describer<'a> {
         let engine = &self.app.node().definitions().expression_engine();
         View {
             revision: view.revision.number(),
-            revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_view(view),
+            revision_warning: Reviewer { catalog: &self.catalog, engine }
+                .outdated_view(view)
+                .map(|notice| notice.message.to_string()),
             rules,
             fresh_us,
             source: self.catalog.source(&view.project, &view.name).map(sources::message),
@@ -282,7 +284,9 @@ impl<'a> Describer<'a> {
         let engine = &self.app.node().definitions().expression_engine();
         Ok(ServiceMessage {
             revision: service.revision.number(),
-            revision_warning: Reviewer { catalog: &self.catalog, engine }.outdated_service(service),
+            revision_warning: Reviewer { catalog: &self.catalog, engine }
+                .outdated_service(service)
+                .map(|notice| notice.message.to_string()),
             project: service.project.to_string(),
             name: service.name.to_string(),
             version: service.version,

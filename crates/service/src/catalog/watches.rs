@@ -10,7 +10,9 @@ use lineate_state::{
         watches::{Gate, Watch},
     },
 };
-use lineate_types::{AccessRole, HasKind, Name, Principal, Problem, VersionedName, ViewDefinition};
+use lineate_types::{
+    AccessRole, HasKind, Name, Notice, NoticeCode, Principal, Problem, VersionedName, ViewDefinition,
+};
 use lineate_watch::{Store, gate::lacks_of, plan_without_tables, query_warnings};
 
 use crate::{App, Result, blocking};
@@ -75,7 +77,10 @@ pub(super) async fn warn(app: &App, file: &Definitions, mut plan: Plan) -> Plan 
         let found = query_warnings(&store, &file.project, statement).await;
         for change in plan.changes.iter_mut().filter(|change| change.what == what && change.name == name) {
             match &found {
-                Ok(warnings) => change.details.extend(warnings.iter().map(|line| format!("warning: {line}"))),
+                Ok(warnings) => {
+                    let notices = warnings.iter().map(|line| Notice::new(NoticeCode::SqlPitfall, line));
+                    super::apply::add_notices(change, notices);
+                }
                 Err(error) => {
                     change.consequences.push(format!("it is unknown as long as its query fails: {error}"));
                 }

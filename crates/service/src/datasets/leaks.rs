@@ -7,6 +7,7 @@ use lineate_proto::v1::{
     leak_report::{Cause, Finding, Strength},
 };
 use lineate_training::{Leak, LeakFinding};
+use lineate_types::Phrase;
 use tonic::Status;
 
 use crate::{
@@ -35,6 +36,8 @@ pub fn find(app: &App, request: FindLeaksRequest) -> Result<Events<FindLeaksEven
             let found = lineate_training::find_leaks(reader.node(), dataset, label, progress).await?;
             let strongest =
                 found.strongest.into_iter().map(|(feature, strength)| Strength { feature, strength });
+            let advice = found.leaks.iter().map(|leak| &leak.message).chain(&found.not_checked);
+            let actions = lineate_proto::actions(advice.flat_map(Phrase::actions));
             Ok(LeakReport {
                 dataset: title,
                 label: found.label.unwrap_or_default(),
@@ -42,7 +45,8 @@ pub fn find(app: &App, request: FindLeaksRequest) -> Result<Events<FindLeaksEven
                 causes: found.leaks.into_iter().map(cause).collect(),
                 accepted: found.accepted.into_iter().map(cause).collect(),
                 strongest: strongest.collect(),
-                not_checked: found.not_checked,
+                not_checked: crate::messages::texts(&found.not_checked),
+                actions,
             })
         },
         |progress| FindLeaksEvent { event: Some(Event::Progress(progress)) },
@@ -75,7 +79,7 @@ fn cause(leak: Leak) -> Cause {
         kind: leak.kind.to_string(),
         certainty: leak.certainty.as_str().to_owned(),
         view: leak.view.unwrap_or_default(),
-        message: leak.message,
+        message: leak.message.to_string(),
         findings: leak.findings.into_iter().map(finding).collect(),
     }
 }

@@ -1,8 +1,9 @@
 //! What a reply says beside the features.
 
 use bytes::Bytes;
-use lineate_node::{FoundRows, LookupPlan, Moment, api::Notice, removed_rows};
+use lineate_node::{FoundRows, LookupPlan, Moment, removed_rows};
 use lineate_proto::v1::{GetFeaturesReply, get_features_reply::ViewAnswer};
+use lineate_types::Notice;
 
 use crate::{App, messages};
 

@@ -7,34 +7,26 @@ pub(crate) mod value_lists;
 use arrow::{datatypes::Schema, ipc::writer::IpcWriteOptions};
 use arrow_flight::{IpcMessage, SchemaAsIpc};
 use lineate_ledger::merkle::TreeHash;
-use lineate_node::api::{Notice, NoticeKind, Progress};
-use lineate_proto::v1::{self, Checkpoint, notice::Kind, progress::Unit};
+use lineate_node::api::Progress;
+use lineate_proto::v1::{self, Checkpoint, progress::Unit};
 use lineate_state::meta::LedgerState;
-use lineate_types::HasKind;
+use lineate_types::{HasKind, Notice, Phrase};
 
 use crate::Result;
 
 /// Notices as messages.
 pub(crate) fn notices(notices: Vec<Notice>) -> Vec<v1::Notice> {
-    let kind = |kind| match kind {
-        NoticeKind::Ignored => Kind::Ignored,
-        NoticeKind::Renamed => Kind::Renamed,
-        NoticeKind::Converted => Kind::Converted,
-        NoticeKind::Empty => Kind::Empty,
-        NoticeKind::Replaced => Kind::Replaced,
-        NoticeKind::Removed => Kind::Removed,
-        NoticeKind::Broken => Kind::Broken,
-        NoticeKind::Held => Kind::Held,
-        NoticeKind::Unknown => Kind::Unspecified,
-    };
-    let message = |notice: Notice| v1::Notice {
-        kind: kind(notice.kind).into(),
-        file: notice.file,
-        column: notice.column,
-        message: notice.message,
-        rows: notice.rows,
-    };
-    notices.into_iter().map(message).collect()
+    notices.into_iter().map(v1::Notice::from).collect()
+}
+
+/// The texts of some phrases. Their message needs [`actions`] beside them.
+pub(crate) fn texts(phrases: &[Phrase]) -> Vec<String> {
+    phrases.iter().map(Phrase::to_string).collect()
+}
+
+/// The actions that some phrases name.
+pub(crate) fn actions(phrases: &[Phrase]) -> Vec<v1::Action> {
+    lineate_proto::actions(phrases.iter().flat_map(Phrase::actions))
 }
 
 /// Converts progress to its message.

@@ -13,8 +13,10 @@ use arrow::{
 };
 use lineate_intake::convert_columns;
 use lineate_node::{InputRows, LogLayout, ServicePlan, api::Reading};
-use lineate_proto::v1::{LogPredictionsReply, Notice, notice::Kind};
-use lineate_types::{AccessRole, DataType, DurationUs, Name, SessionPosition, VersionedName};
+use lineate_proto::v1::{self, LogPredictionsReply};
+use lineate_types::{
+    AccessRole, DataType, DurationUs, Name, Notice, NoticeCode, SessionPosition, VersionedName,
+};
 
 use super::definition::{Log, fixed};
 use crate::{App, Error, Result, messages::parse, writes::push};
@@ -196,8 +198,10 @@ impl Destination {
         columns.extend(absent.iter().map(|name| plain(name, Arc::new(NullArray::new(rows)))));
         let ack = push::write_once(app, &pusher, InputRows::Arrow(batch(columns, rows)?), position).await?;
         let mut reply = self.reply(&layout);
-        let is_news =
-            |notice: &Notice| notice.kind() != Kind::Empty && !absent.contains(notice.column.as_str());
+        let is_news = |notice: &v1::Notice| {
+            !notice.known_code().is_some_and(NoticeCode::is_absence)
+                && !absent.contains(notice.column.as_str())
+        };
         reply.notices.extend(ack.notices.into_iter().filter(is_news));
         let (rows, duplicate, commit_time_us) = (ack.rows, ack.duplicate, ack.commit_time_us);
         Ok(LogPredictionsReply { rows, duplicate, commit_time_us, ..reply })
@@ -214,11 +218,9 @@ impl Destination {
 
     fn reply(&self, layout: &LogLayout) -> LogPredictionsReply {
         let Log { project, name: view, .. } = &self.log;
-        let notice = |(usual, name): &(String, String)| Notice {
-            kind: Kind::Renamed.into(),
-            column: name.clone(),
-            message: format!("`{usual}` of {project}/{view} has other values; these are in `{name}`"),
-            ..Notice::default()
+        let notice = |(usual, name): &(String, String)| {
+            let message = format!("`{usual}` of {project}/{view} has other values; these are in `{name}`");
+            v1::Notice::from(Notice::new(NoticeCode::ColumnRenamed, message).in_column(name))
         };
         LogPredictionsReply {
             model: self.model.clone(),

@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::record::Kind;
-use lineate_node::{
-    api::{Notice, NoticeKind},
-    impact::{self, Impact, Origin},
-};
+use lineate_node::impact::{self, Impact, Origin};
 use lineate_proto::v1::LiveModel;
 use lineate_state::meta::{DatasetState, Meta, ModelState};
-use lineate_types::{Hash, HistoryId, Name, VersionedName, ViewDefinition};
+use lineate_types::{
+    Action, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, VersionedName, ViewDefinition, phrase,
+};
 use lineate_watch::models::{training_sets, views_of};
 
 use crate::{App, blocking, lineage};
@@ -26,7 +25,7 @@ const NAMED: usize = 3;
 pub(super) struct Readers {
     pub(super) models: Vec<LiveModel>,
     /// Includes `incomplete`.
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Phrase>,
     /// Says that models may be missing, and why.
     pub(super) incomplete: Option<String>,
 }
@@ -42,7 +41,7 @@ pub(super) struct Written {
 
 impl Written {
     pub(super) fn of(rows: u64, notices: &[Notice]) -> Self {
-        Self { own: rows > 0, held: notices.iter().any(|notice| notice.kind == NoticeKind::Held) }
+        Self { own: rows > 0, held: notices.iter().any(|notice| notice.code == NoticeCode::RowsHeld) }
     }
 }
 
@@ -138,7 +137,9 @@ fn find(app: &App, project: Option<&Name>, wanted: &VersionedName, written: Writ
     readers.models.truncate(LISTED);
     readers.incomplete =
         (!gaps.is_empty()).then(|| format!("the list of live models is not complete: {}", gaps.join("; ")));
-    readers.warnings.extend(shared_rows(named, &of_others).into_iter().chain(readers.incomplete.clone()));
+    readers.warnings.extend(
+        shared_rows(named, &of_others).into_iter().chain(readers.incomplete.as_ref().map(Phrase::from)),
+    );
     Some(readers)
 }
 
@@ -192,16 +193,17 @@ fn depends_on(app: &App, model: &ModelState, histories: &BTreeSet<HistoryId>) ->
 }
 
 /// Warns that naming a version does not keep its rows from the models that read other ones.
-fn shared_rows(view: &ViewDefinition, readers: &[String]) -> Option<String> {
+fn shared_rows(view: &ViewDefinition, readers: &[String]) -> Option<Phrase> {
     let mut named = readers.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     if readers.len() > NAMED {
         named.push_str(&format!(", and {} more", readers.len() - NAMED));
     }
     let name = &view.name;
     (!readers.is_empty()).then(|| {
-        format!(
+        phrase!(
             "{view} shares its rows with other versions, so live models get this load, too: {named}. To keep a trial apart, define \
-             it as another view, such as `{name}_trial`, and copy the rows with `lineate fill {name}_trial --from {name}`"
+             it as another view, such as `{name}_trial`, and copy the rows with {fill_from}";
+            fill_from = Action::fill_from(format!("{name}_trial"), name)
         )
     })
 }

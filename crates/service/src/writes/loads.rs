@@ -9,7 +9,7 @@ use lineate_proto::v1::{
     ingest_event::Event, ingest_plan, ingest_plan_event, load_report::Source,
 };
 use lineate_state::command::WithdrawnRows;
-use lineate_types::{NameError, VersionedName};
+use lineate_types::{NameError, Notice, NoticeCode, VersionedName};
 
 use super::{
     governed,
@@ -21,8 +21,9 @@ use crate::{
     App, Error, Result,
     catalog::results,
     messages::{
-        notices,
+        actions, notices,
         parse::{self, upload_id},
+        texts,
     },
     replacements,
     streams::{Events, work},
@@ -99,7 +100,8 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
                         .await;
                 return Ok(v1::LoadReport {
                     live_models: models,
-                    warnings,
+                    warnings: texts(&warnings),
+                    actions: actions(&warnings),
                     withdrawal,
                     ..message(&worker, report)
                 });
@@ -126,7 +128,13 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             if let Some(WithdrawnRows::Load(load)) = replaced.map(|load| load.rows) {
                 replacements::record(&worker, load, report.files.clone()).await?;
             }
-            Ok(v1::LoadReport { live_models: models, warnings, withdrawal, ..message(&worker, report) })
+            Ok(v1::LoadReport {
+                live_models: models,
+                warnings: texts(&warnings),
+                actions: actions(&warnings),
+                withdrawal,
+                ..message(&worker, report)
+            })
         },
         |progress| IngestEvent { event: Some(Event::Progress(progress)) },
         |report| IngestEvent { event: Some(Event::Report(report)) },
@@ -182,7 +190,14 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
                 live_models::of_view(&worker, project, view, written).await;
             let notices = notices(noticed);
             let views = planned.into_iter().map(planned_message).collect();
-            Ok(IngestPlan { views, notices, live_models: models, warnings, withdrawal })
+            Ok(IngestPlan {
+                views,
+                notices,
+                live_models: models,
+                warnings: texts(&warnings),
+                actions: actions(&warnings),
+                withdrawal,
+            })
         },
         |progress| IngestPlanEvent { event: Some(ingest_plan_event::Event::Progress(progress)) },
         |plan| IngestPlanEvent { event: Some(ingest_plan_event::Event::Report(plan)) },
@@ -206,7 +221,7 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
             let view = filled.view.parse().unwrap_or(VersionedName { name, version: None });
             let Readers { models: live_models, incomplete, .. } =
                 live_models::of_view(&worker, project, view, Written::of(filled.rows, &filled.notices)).await;
-            let incomplete = incomplete.map(|message| v1::Notice { message, ..v1::Notice::default() });
+            let incomplete = incomplete.map(|message| Notice::new(NoticeCode::IncompleteImpact, message));
             Ok(FillValuesReport {
                 view: filled.view,
                 features: filled.features,
@@ -217,7 +232,7 @@ pub fn fill_values(app: &App, request: FillValuesRequest) -> Result<Events<FillV
                 load_id: filled.load.map(|(load, ..)| load.0),
                 commit_time_us: filled.load.map(|(_, time, _)| worker.time_us(time)),
                 record: filled.load.map(|(.., record)| record.to_string()).unwrap_or_default(),
-                notices: notices(filled.notices).into_iter().chain(incomplete).collect(),
+                notices: notices(filled.notices.into_iter().chain(incomplete).collect()),
                 live_models,
             })
         },
@@ -353,6 +368,7 @@ fn message(app: &App, report: LoadReport) -> v1::LoadReport {
         notices: notices(report.notices),
         live_models: Vec::new(),
         warnings: Vec::new(),
+        actions: Vec::new(),
         withdrawal: None,
         needs_confirmation: false,
         confirmation: String::new(),

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use lineate_node::{
-    InputRows, Push, Pusher, Written,
-    api::{self, Notice},
-};
-use lineate_proto::v1::{self, PushAck, notice::Kind};
+use lineate_node::{InputRows, Push, Pusher, Written, api};
+use lineate_proto::v1::{self, PushAck};
 use lineate_state::Refusal;
 use lineate_types::{
-    Fingerprint, HasKind, Hash, Name, Problem, SessionPosition, VersionedName, ViewDefinition, limits, phrase,
+    Fingerprint, HasKind, Hash, Name, Notice, NoticeCode, Problem, SessionPosition, VersionedName,
+    ViewDefinition, limits, phrase,
 };
 
 use super::{governed, sourced};
@@ -207,8 +205,8 @@ async fn redefined(app: &App, pusher: &Pusher, push: &Push) -> Result<Vec<String
 }
 
 fn all_notices(notices: Vec<Notice>, redefined: Vec<String>) -> Vec<v1::Notice> {
-    let notice = |message| v1::Notice { kind: Kind::Redefined.into(), message, ..v1::Notice::default() };
-    messages::notices(notices).into_iter().chain(redefined.into_iter().map(notice)).collect()
+    let redefined = redefined.into_iter().map(|message| Notice::new(NoticeCode::Redefined, message));
+    messages::notices(notices.into_iter().chain(redefined).collect())
 }
 
 /// Writes all rows of a stream, and returns their number.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use arrow::array::AsArray;
-use lineate_intake::Notice;
 use lineate_node::{
     Result,
     sources::{filters, seen_fields},
@@ -13,7 +12,7 @@ use lineate_state::{
     catalog::sources::{Changes, Origin},
     command::{SeenFields, SourceStep},
 };
-use lineate_types::Principal;
+use lineate_types::{Notice, Principal};
 
 use super::SourceWriter;
 use crate::messages::Converted;

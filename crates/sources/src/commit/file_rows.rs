@@ -9,18 +9,18 @@ use arrow::{
     array::{ArrayRef, RecordBatch},
     datatypes::{Field, Schema},
 };
-use lineate_intake::{FileFormat, Intake, IntakeBatches, Notice};
+use lineate_intake::{FileFormat, Intake, IntakeBatches};
 use lineate_node::{
     Error, Result,
     api::{Content, Envelope, Messages},
     sources::{ComparedFile, SourceFile, write::Receiver},
 };
 use lineate_state::catalog::sources::TIMESTAMP;
-use lineate_types::{EventIdentity, TimestampUs, ViewDefinition};
+use lineate_types::{EventIdentity, Notice, TimestampUs};
 use tokio::task::spawn_blocking;
 
 use super::{
-    SourceWriter, SpooledRows, advice,
+    SourceWriter, SpooledRows,
     comparison::Comparison,
     dating::{is_delay, times_of},
     spool::fields_in_data,
@@ -75,7 +75,7 @@ impl<'a> SourceWriter<'a> {
                 let notices =
                     reader.versions.first().map(|version| version.batches.notices()).unwrap_or_default();
                 self.count_fields_of_file(&file.name, &notices);
-                return Ok(notices.iter().map(|notice| line_of(notice, &self.targets.newest)).collect());
+                return Ok(notices.iter().map(line_of).collect());
             };
             let envelopes: Vec<Envelope> = (1..=rows.num_rows())
                 .map(|row| format!("{path}/{}", rows_before + row))
@@ -242,7 +242,8 @@ impl FileReader {
     }
 }
 
-fn line_of(Notice { column, message, .. }: &Notice, view: &ViewDefinition) -> String {
-    let line = if column.is_empty() { message.clone() } else { format!("`{column}`: {message}") };
-    advice::for_view(&line, view)
+/// A notice as the status of a source shows it: with the keys of the view in the place of options.
+pub(super) fn line_of(Notice { column, message, .. }: &Notice) -> String {
+    let message = message.in_view();
+    if column.is_empty() { message.to_string() } else { format!("`{column}`: {message}") }
 }

@@ -1,7 +1,6 @@
 //! Commits what sources have read (`docs/design/sources.md`). `lineate_node::sources` says how far they are.
 
 mod absent_fields;
-mod advice;
 mod appended_states;
 mod batches;
 mod comparison;

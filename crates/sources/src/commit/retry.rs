@@ -24,7 +24,7 @@ use lineate_state::{
     command::{Offsets, SourceStep, StreamedFrom},
 };
 use lineate_types::{
-    DataType, EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits,
+    DataType, EntityKey, EventIdentity, HasKind, KeyValue, Name, TimestampUs, ViewDefinition, limits,
 };
 use serde_json::value::RawValue;
 
@@ -201,7 +201,9 @@ impl SourceWriter<'_> {
             tokio::join!(file.send_rows(self.node.replica(), &self.targets.newest, sender), comparing);
         match (is_superseded?, read) {
             (true, _) => Ok(Some(SUPERSEDED_FILE.to_owned())),
-            (false, Err(error)) if Self::is_about_content(&error) => Ok(Some(error.to_string())),
+            (false, Err(error)) if Self::is_about_content(&error) => {
+                Ok(Some(error.phrase().in_view().to_string()))
+            }
             (false, read) => read.map(|()| None),
         }
     }

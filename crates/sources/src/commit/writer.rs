@@ -7,7 +7,6 @@ use std::{
 };
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use lineate_intake::Notice;
 use lineate_node::{
     Error, Node, Result,
     api::{Content, Envelope, Messages, OnProgress},
@@ -20,9 +19,9 @@ use lineate_node::{
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
 use lineate_state::{catalog::sources::Origin, command::SourceStep, meta::StoredSource};
-use lineate_types::{ErrorKind, HasKind, Name, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{ErrorKind, HasKind, Name, Notice, TimestampUs, VersionedName, ViewDefinition, limits};
 
-use super::{advice, spool::Spool};
+use super::{file_rows::line_of, spool::Spool};
 use crate::messages::{Converted, Converter, Rejected, RejectedChange, rejected_rows};
 
 /// The most messages of a batch.
@@ -166,8 +165,7 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// It does not.
     pub(crate) fn check_columns(&self, table: SchemaRef) -> Result<()> {
-        let explained =
-            |error: Error| Error::Invalid(advice::for_view(&error.to_string(), &self.targets.newest));
+        let explained = |error: Error| Error::Invalid(error.phrase().in_view().to_string());
         self.targets.converter.check_columns(table).map_err(explained)
     }
 
@@ -203,7 +201,7 @@ impl<'a> SourceWriter<'a> {
             let time = modified.filter(|time| MODIFICATION_TIMES.contains(&time.0));
             let mut rejected = Rejected {
                 envelope: Envelope { place: path, time, ..Envelope::default() },
-                error: advice::for_view(&error, &self.targets.newest),
+                error,
                 payload: None,
                 decoded: None,
                 rejected_at,
@@ -270,12 +268,10 @@ impl<'a> SourceWriter<'a> {
             Content::Arrow(rows) => batch_bytes(rows),
             Content::Unreadable(all) => all.len(),
         });
-        let mut converted =
+        let converted =
             spawn_computation(bytes.sum(), move || targets.converter.convert(&messages, &erased, now))
                 .await??;
-        for (_, rejected) in &mut converted.rejected {
-            rejected.error = advice::for_view(&rejected.error, &self.targets.newest);
-        }
+
         if converted.rows.iter().any(|rows| rows.num_rows() > 0) {
             self.show(&converted.notices);
             self.count_fields(&converted);
@@ -409,12 +405,7 @@ impl<'a> SourceWriter<'a> {
 
     /// Shows notices in the status, if a task follows the source.
     fn show<'n>(&self, notices: impl IntoIterator<Item = &'n Notice>) {
-        let line = |Notice { column, message, .. }: &Notice| match column.is_empty() {
-            true => message.clone(),
-            false => format!("`{column}`: {message}"),
-        };
-        let lines: BTreeSet<String> =
-            notices.into_iter().map(|notice| advice::for_view(&line(notice), &self.targets.newest)).collect();
+        let lines: BTreeSet<String> = notices.into_iter().map(line_of).collect();
         let key = (self.stored.project.clone(), self.stored.source.view.clone());
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
             observation.of_rows = lines.into_iter().take(NOTICES).collect();

@@ -17,7 +17,7 @@ use arrow::{
     ipc::writer::StreamWriter,
 };
 use bytes::Bytes;
-use lineate_intake::{Intake, Notice, NoticeKind, Reading, values};
+use lineate_intake::{Intake, Reading, values};
 use lineate_node::{
     Error, Result,
     api::{Content, Envelope, Messages},
@@ -26,7 +26,7 @@ use lineate_node::{
 use lineate_replica::{ErasedEntities, Replica, rules::Rules};
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::{Changes, Known, MessageFormat, Origin, Source};
-use lineate_types::{TimestampUs, ViewDefinition, limits};
+use lineate_types::{HasKind, Notice, NoticeCode, TimestampUs, ViewDefinition, limits};
 
 use self::changes::SentMessages;
 use super::{
@@ -191,9 +191,9 @@ impl Converter {
             converted.notices.insert(untyped_values::zone_notice(self.changes == Some(Changes::Debezium)));
         }
         converted.unknown_fields.retain(|field| !self.conditions.reads(field));
-        converted
-            .notices
-            .retain(|notice| notice.kind != NoticeKind::Ignored || !self.conditions.reads(&notice.column));
+        converted.notices.retain(|notice| {
+            notice.code != NoticeCode::ColumnIgnored || !self.conditions.reads(&notice.column)
+        });
         if self.is_topic
             && self.changes.is_none()
             && self.targets.iter().any(|target| target.view.created_time.is_some())
@@ -239,16 +239,16 @@ impl Converter {
                     Ok((rows, noticed)) => {
                         pieces.iter_mut().zip(rows).for_each(|(pieces, rows)| pieces.push(rows));
                         positions.extend(before + range.start..before + range.end);
-                        add_columns(&mut absent_features, &noticed, NoticeKind::Empty);
-                        add_columns(&mut unknown_fields, &noticed, NoticeKind::Ignored);
+                        add_columns(&mut absent_features, &noticed, NoticeCode::is_absence);
+                        add_columns(&mut unknown_fields, &noticed, is_unknown_field);
                         if absent_features.is_empty() {
-                            add_columns(&mut first_unknown_fields, &noticed, NoticeKind::Ignored);
+                            add_columns(&mut first_unknown_fields, &noticed, is_unknown_field);
                         } else if positions.len() == range.len()
                             && !unknown_fields.is_empty()
                             && let Ok((_, of_first)) =
                                 self.rows_of(messages, range.start..range.start + 1, erased, now)
                         {
-                            add_columns(&mut first_unknown_fields, &of_first, NoticeKind::Ignored);
+                            add_columns(&mut first_unknown_fields, &of_first, is_unknown_field);
                         }
                         notices.extend(noticed.into_iter().take(NOTICES.saturating_sub(notices.len())));
                     }
@@ -299,7 +299,7 @@ impl Converter {
         };
         let is_flat_topic = self.is_topic && self.changes != Some(Changes::Debezium);
         if is_flat_topic && ["op", "before", "after"].into_iter().all(has_field) {
-            let cause = without_position(&error.to_string());
+            let cause = without_position(&error.phrase().in_view());
             return Error::Invalid(format!(
                 "it looks like a change from Debezium, so say `changes: debezium` in the source; as a row, it does not fit: {cause}"
             ));
@@ -453,13 +453,17 @@ impl Rejected {
     }
 }
 
-/// Adds the columns that the notices of one kind are about, up to a limit.
-fn add_columns(columns: &mut BTreeSet<String>, notices: &[Notice], kind: NoticeKind) {
+/// Adds the columns that the notices with a wanted code are about, up to a limit.
+fn add_columns(columns: &mut BTreeSet<String>, notices: &[Notice], is_wanted: fn(NoticeCode) -> bool) {
     for notice in notices {
-        if notice.kind == kind && columns.len() < limits::NOTICES {
+        if is_wanted(notice.code) && columns.len() < limits::NOTICES {
             columns.insert(notice.column.clone());
         }
     }
+}
+
+fn is_unknown_field(code: NoticeCode) -> bool {
+    code == NoticeCode::ColumnIgnored
 }
 
 fn canonical(
@@ -508,7 +512,7 @@ fn with_created_times(
 
 fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Result<Rejected> {
     let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
-    let error = without_position(&error.to_string());
+    let error = without_position(&error.phrase().in_view());
     Rejected { envelope, error, payload: None, decoded: None, rejected_at: now }
         .with_content(&messages.content, at)
 }

@@ -4,10 +4,10 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
-use lineate_intake::{Notice, NoticeKind, folded};
+use lineate_intake::folded;
 use lineate_node::{Error, Result};
 use lineate_state::catalog::sources::{is_in_envelope, name_in_data};
-use lineate_types::{DataType, TimestampUs, ViewDefinition};
+use lineate_types::{DataType, Notice, NoticeCode, TimestampUs, ViewDefinition};
 use serde_json::value::RawValue;
 
 use super::{
@@ -72,8 +72,8 @@ impl BareTimes {
 
 /// The notice for [`BareTimes::has_doubtful_zone`].
 pub(super) fn zone_notice(are_local: bool) -> Notice {
-    let message = if are_local { LOCAL_NUMBERS } else { UTC_NUMBERS }.to_owned();
-    Notice { kind: NoticeKind::Converted, file: String::new(), column: String::new(), message, rows: 0 }
+    let message = if are_local { LOCAL_NUMBERS } else { UTC_NUMBERS };
+    Notice::new(NoticeCode::DoubtfulValues, message)
 }
 
 /// The time of a number in one of Debezium's units. `None` for any other number, such as one of seconds.

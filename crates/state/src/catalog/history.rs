@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lineate_types::{Feature, HistoryId, Name, VersionedName, ViewDefinition};
+use lineate_types::{Action, Feature, HistoryId, Name, Phrase, VersionedName, ViewDefinition, phrase};
 
 use super::{Catalog, authored, index::count_visit, watches::holds_rows_of};
 use crate::Error;
@@ -308,7 +308,7 @@ impl<'a> OtherViews<'a> {
 
 /// If a new view may be an earlier one under another name, says how it gets the rows. The earlier one has all of its features, and is not
 /// in the file.
-pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinition) -> Option<String> {
+pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinition) -> Option<Phrase> {
     if view.identity.is_some() {
         return None;
     }
@@ -321,8 +321,9 @@ pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinit
     };
     let old = &not_in_file.like(view).iter().copied().inspect(count_visit).rfind(may_be)?.name;
     let new = &view.name;
-    Some(format!(
-        "{view} has no rows yet; if it is `{old}` under a new name, `lineate fill {new} --from {old}` loads its rows"
+    Some(phrase!(
+        "{view} has no rows yet; if it is `{old}` under a new name, {fill_from} loads its rows";
+        fill_from = Action::fill_from(new, old)
     ))
 }
 

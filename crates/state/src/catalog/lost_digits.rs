@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{DataType, Pooling, ServiceDefinition, ServiceFeature, ViewDefinition};
+use lineate_types::{
+    DataType, Notice, NoticeCode, Pooling, ServiceDefinition, ServiceFeature, ViewDefinition,
+};
 
 use super::{Catalog, Reviewer};
 
-/// How the warning begins that exact arithmetic cannot follow a value.
-pub const INEXACT_ARITHMETIC: &str = "arithmetic on a decimal and";
 /// The warning about an average of decimals.
 pub const INEXACT_AVERAGE: &str = "an `avg` of decimals is a float, so this result can be wrong, as when the average of 9.99 and 10.00 is \
      rounded to 9.99; divide the `sum` by the `count` of the same value instead, or cast the average to `DOUBLE` if you want a \
@@ -53,7 +53,7 @@ impl Catalog {
 
 impl Reviewer<'_> {
     /// The warning about the first aggregate that takes floats, although it would take decimals if its written numbers were cast.
-    pub(super) fn lost_digits_of_windows(self, view: &ViewDefinition) -> Option<String> {
+    pub(super) fn lost_digits_of_windows(self, view: &ViewDefinition) -> Option<Notice> {
         let expressions = self.event_expressions(view);
         view.features.iter().zip(&view.aggregates()?.features).find_map(|(feature, aggregate)| {
             let addition = match aggregate.function.as_str() {
@@ -64,7 +64,7 @@ impl Reviewer<'_> {
             let value = aggregate.value.as_ref().filter(|value| value.data_type == DataType::Float64)?;
             let rounded = format!("round(make_array({}\n)[1]{addition})", value.text);
             let warning = self.lost_digits(&rounded, expressions.get(value.text.as_str())?)?;
-            Some(format!("{}: {warning}", feature.name))
+            Some(warning.after(&format!("{}: ", feature.name)))
         })
     }
 
@@ -73,7 +73,7 @@ impl Reviewer<'_> {
         self,
         service: &ServiceDefinition,
         columns: &[(String, DataType)],
-    ) -> Vec<Option<String>> {
+    ) -> Vec<Option<Notice>> {
         let of_arithmetic = self.follow_floats(service, StandIns::new(), columns);
         let averages = self.catalog.averages_of_decimals(&service.features);
         if averages.is_empty() {
@@ -87,8 +87,9 @@ impl Reviewer<'_> {
         let stand_ins = columns.iter().filter_map(stand_in).collect();
         let some_decimal = (SOME_DECIMAL.to_owned(), DataType::Decimal { precision: 12, scale: 2 });
         let with_averages = self.follow_floats(service, stand_ins, &[columns, &[some_decimal]].concat());
-        let of_averages =
-            with_averages.into_iter().map(|warning| warning.map(|_| INEXACT_AVERAGE.to_owned()));
+        let of_averages = with_averages
+            .into_iter()
+            .map(|warning| warning.map(|_| Notice::new(NoticeCode::SqlPitfall, INEXACT_AVERAGE)));
         of_arithmetic.into_iter().zip(of_averages).map(|(first, second)| first.or(second)).collect()
     }
 
@@ -98,7 +99,7 @@ impl Reviewer<'_> {
         service: &ServiceDefinition,
         mut stand_ins: StandIns,
         columns: &[(String, DataType)],
-    ) -> Vec<Option<String>> {
+    ) -> Vec<Option<Notice>> {
         let (features, mut warnings) = (service.on_demand_features(), Vec::new());
         for feature in features {
             let whole = written_out(&feature.expression, &stand_ins);
@@ -119,8 +120,8 @@ impl Reviewer<'_> {
         warnings
     }
 
-    fn lost_digits(self, expression: &str, columns: &[(String, DataType)]) -> Option<String> {
-        self.engine.warnings(expression, columns).into_iter().find(|warning| is_about_lost_digits(warning))
+    fn lost_digits(self, expression: &str, columns: &[(String, DataType)]) -> Option<Notice> {
+        self.engine.warnings(expression, columns).into_iter().find(is_about_lost_digits)
     }
 }
 
@@ -145,8 +146,8 @@ fn stand_in_for_average(is_nearest: bool, data_type: &DataType) -> Option<String
     }
 }
 
-pub(super) fn is_about_lost_digits(warning: &str) -> bool {
-    warning.starts_with(INEXACT_ARITHMETIC)
+pub(super) fn is_about_lost_digits(warning: &Notice) -> bool {
+    warning.code == NoticeCode::InexactArithmetic
 }
 
 /// An expression in which some names, bare or quoted, are replaced by what they stand for. Texts and comments stay as they are.

@@ -39,7 +39,7 @@ pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use export::{Annotations, Export, RecordedTexts};
 pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
-pub use lost_digits::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
+pub use lost_digits::INEXACT_AVERAGE;
 pub use on_demand::{CheckExpression, CheckedExpression};
 pub use plan::{Change, ChangeKind, Note, Plan, QueryOutcome, Resolved};
 pub use retention::ShorterRetention;

@@ -222,11 +222,24 @@ pub(super) fn describe(service: &ServiceDefinition) -> impl Iterator<Item = Stri
     let request =
         service.request_columns().iter().map(|column| format!("{} {}", column.name, column.data_type));
     let request = request.collect::<Vec<_>>().join(", ");
-    let features = service.on_demand_features().iter();
-    let features =
-        features.map(|feature| format!("{} {} = {}", feature.name, feature.data_type, feature.expression));
+    let features = service.on_demand_features().iter().map(describe_feature);
     let request = (!request.is_empty()).then(|| format!("requests have {request}"));
     request.into_iter().chain(features)
+}
+
+/// Those lines of [`describe`] whose features the previous version has, too.
+pub(super) fn describe_kept(old: &ServiceDefinition, new: &ServiceDefinition) -> Vec<String> {
+    let is_kept = |feature: &&OnDemandFeature| {
+        find(old, &feature.name).is_some_and(|was| {
+            (&was.expression, &was.data_type, was.hidden)
+                == (&feature.expression, &feature.data_type, feature.hidden)
+        })
+    };
+    new.on_demand_features().iter().filter(is_kept).map(describe_feature).collect()
+}
+
+fn describe_feature(feature: &OnDemandFeature) -> String {
+    format!("{} {} = {}", feature.name, feature.data_type, feature.expression)
 }
 
 /// What differs between two versions of a service, a line each.

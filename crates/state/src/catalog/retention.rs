@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{DurationUs, HistoryId, Name, ServiceDefinition, VersionedName, ViewDefinition};
+use lineate_types::{
+    Action, DurationUs, HistoryId, Name, Phrase, ServiceDefinition, VersionedName, ViewDefinition, phrase,
+};
 
 use super::{Catalog, ChangedAnswers};
 use crate::Error;
@@ -58,16 +60,18 @@ pub(super) fn check(retention: Option<DurationUs>, ttl: Option<DurationUs>) -> R
 
 /// If rows are kept longer than a new version of a view says, says why. Such a version is not refused, because a view without a
 /// `ttl` could then only get a retention in three steps: add a `ttl`, retire the services of the old version, and add the retention.
-pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<String> {
+pub(super) fn delayed_by(catalog: &Catalog, view: &ViewDefinition) -> Option<Phrase> {
     let retention = view.retention?;
     let needs_longer = |read: &&ViewDefinition| {
         read.recorded_history() == view.history && read.reach().is_none_or(|reach| reach > retention)
     };
     catalog.live_readers(catalog.recorded_in(view.history)).into_iter().find_map(|service| {
-        let read = catalog.views_of(service).find(needs_longer).filter(|_| service.project == view.project)?;
+        let read =
+            catalog.views_of(service).find(needs_longer).filter(|_| service.project == view.project)?;
         let ttl = read.reach().map_or_else(|| "for ever".to_owned(), |ttl| format!("for {ttl}"));
-        Some(format!(
-            "rows are kept {ttl} while service {service} reads {read}; `lineate retire service:{service}` ends that"
+        Some(phrase!(
+            "rows are kept {ttl} while service {service} reads {read}; {retire} ends that";
+            retire = Action::retire(format!("service:{service}"))
         ))
     })
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_segment::versions::{RowOrder, has_late_changes};
 use lineate_types::{
-    Aggregate, DataType, EventExpression, EventIdentity, Name, Revision, ServiceDefinition, ViewDefinition,
-    WindowBounds, Zone,
+    Action, Aggregate, DataType, EventExpression, EventIdentity, Name, Notice, NoticeCode, Revision,
+    ServiceDefinition, ViewDefinition, WindowBounds, Zone, phrase,
 };
 
 use super::{
@@ -71,7 +71,7 @@ pub trait ExpressionEngine {
     }
 
     /// What is probably not meant as it is written.
-    fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String>;
+    fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<Notice>;
 }
 
 /// An engine that checks expressions alike in all revisions.
@@ -99,7 +99,7 @@ impl ExpressionEngine for OnlyCheck<'_> {
         true
     }
 
-    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<String> {
+    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<Notice> {
         Vec::new()
     }
 }
@@ -142,7 +142,7 @@ pub struct Reviewer<'a> {
 
 impl Reviewer<'_> {
     /// Warns if a correction could change the values of a view.
-    pub fn outdated_view(self, view: &ViewDefinition) -> Option<String> {
+    pub fn outdated_view(self, view: &ViewDefinition) -> Option<Notice> {
         let corrected = self.corrected_in_view(view);
         let why = match (view.aggregates(), view.derived()) {
             (_, None) if corrected.is_empty() => return None,
@@ -179,7 +179,7 @@ impl Reviewer<'_> {
     }
 
     /// Warns if a correction could change the values of a service.
-    pub fn outdated_service(self, service: &ServiceDefinition) -> Option<String> {
+    pub fn outdated_service(self, service: &ServiceDefinition) -> Option<Notice> {
         match self.corrected_in_service(service) {
             corrected if corrected.is_empty() => {
                 let own = self.catalog.views_of(service).filter(|view| view.project == service.project);
@@ -253,11 +253,11 @@ impl Reviewer<'_> {
     }
 
     /// What a view probably does not mean as it is written.
-    pub(super) fn doubts_about_view(self, view: &ViewDefinition) -> Vec<String> {
+    pub(super) fn doubts_about_view(self, view: &ViewDefinition) -> Vec<Notice> {
         let expressions = self.event_expressions(view);
-        let mut doubts: Vec<String> =
+        let mut doubts: Vec<Notice> =
             expressions.iter().flat_map(|(text, columns)| self.engine.warnings(text, columns)).collect();
-        if !doubts.iter().any(|doubt| is_about_lost_digits(doubt)) {
+        if !doubts.iter().any(is_about_lost_digits) {
             doubts.extend(self.lost_digits_of_windows(view));
         }
         let aggregates = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
@@ -266,7 +266,7 @@ impl Reviewer<'_> {
         let conditions: BTreeSet<&String> =
             counted.filter(|value| value.data_type == DataType::Bool).map(|value| &value.text).collect();
         doubts.extend(conditions.into_iter().map(|text| {
-            format!("a count of `{text}` includes false; to count where it is true, make it the `where` of a count of all events")
+            Notice::new(NoticeCode::SqlPitfall, format!("a count of `{text}` includes false; to count where it is true, make it the `where` of a count of all events"))
         }));
         let Some(sql) = view.derived().map(|derived| derived.sql.to_lowercase()) else { return doubts };
         let words = sql.split(|letter: char| !letter.is_ascii_alphanumeric() && !"_@".contains(letter));
@@ -279,32 +279,32 @@ impl Reviewer<'_> {
             let name = &input.name;
             if matches!(input.identity, Some(EventIdentity::Columns(_))) && histories.contains(name.as_str())
             {
-                doubts.push(format!(
+                doubts.push(Notice::new(NoticeCode::SqlPitfall, format!(
                     "`{name}__history` also has duplicate, corrected and deleted events; `{name}__events` has each event once"
-                ));
+                )));
             }
             if input.identity.is_none() && adds_up_all_rows && histories.contains(name.as_str()) {
-                doubts.push(format!(
+                doubts.push(Notice::new(NoticeCode::SqlPitfall, format!(
                     "a sum or count over `{name}__history` takes a row twice if it was corrected, backfilled or written again; \
                      `{name}__events` has one row for each key and event time"
-                ));
+                )));
             }
         }
         doubts
     }
 
     /// What a service probably does not mean as it is written.
-    pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<String> {
+    pub(super) fn doubts_about_service(self, service: &ServiceDefinition) -> Vec<Notice> {
         let Some(on_demand) = &service.on_demand else { return Vec::new() };
         let columns = on_demand::columns(self.catalog, service);
         let mut doubts = Vec::new();
         let lost_digits = self.lost_digits_of_service(service, &columns);
         for (feature, lost) in on_demand.features.iter().zip(lost_digits) {
             let mut warnings = self.engine.warnings(&feature.expression, &columns);
-            if !warnings.iter().any(|warning| is_about_lost_digits(warning)) {
+            if !warnings.iter().any(is_about_lost_digits) {
                 warnings.extend(lost);
             }
-            doubts.extend(warnings.iter().map(|warning| format!("{}: {warning}", feature.name)));
+            doubts.extend(warnings.into_iter().map(|warning| warning.after(&format!("{}: ", feature.name))));
         }
         doubts
     }
@@ -359,16 +359,20 @@ impl Reviewer<'_> {
     }
 
     /// Warns of a shared view without naming its inputs, which are private.
-    fn outdated_share(self, service: &ServiceDefinition) -> Option<String> {
+    fn outdated_share(self, service: &ServiceDefinition) -> Option<Notice> {
         let mut shared = self.catalog.foreign_views(service).into_iter();
         let view = shared.find(|view| self.outdated_inputs(std::iter::once(*view)).is_some())?;
         let owner = &view.project;
-        Some(format!(
-            "it reads {owner}/{view}, whose values can be wrong; apply it again after project `{owner}` has run `lineate apply --upgrade`"
+        Some(Notice::new(
+            NoticeCode::Outdated,
+            phrase!(
+                "it reads {owner}/{view}, whose values can be wrong; apply it again after project `{owner}` has run {apply_upgrade}";
+                apply_upgrade = Action::apply_upgrade()
+            ),
         ))
     }
 
-    fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<String> {
+    fn outdated_inputs<'v>(self, inputs: impl Iterator<Item = &'v ViewDefinition>) -> Option<Notice> {
         let mut unvisited: Vec<&ViewDefinition> = inputs.collect();
         let (mut seen, mut outdated) = (BTreeSet::new(), BTreeMap::<u32, BTreeSet<String>>::new());
         while let Some(view) = unvisited.pop() {
@@ -387,9 +391,13 @@ impl Reviewer<'_> {
             .map(|(revision, views)| format!("{} of revision {revision}", listed(views)))
             .collect();
         (!outdated.is_empty()).then(|| {
-            format!(
-                "it reads {}, whose values can be wrong; `lineate apply --upgrade` makes corrected versions",
-                outdated.join(" and ")
+            Notice::new(
+                NoticeCode::Outdated,
+                phrase!(
+                    "it reads {}, whose values can be wrong; {apply_upgrade} makes corrected versions",
+                    outdated.join(" and ");
+                    apply_upgrade = Action::apply_upgrade()
+                ),
             )
         })
     }
@@ -440,9 +448,13 @@ fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&
     format!("which can compute {} wrongly", listed(&described.collect::<BTreeSet<String>>()))
 }
 
-fn outdated(revision: Revision, why: &str) -> String {
-    format!(
-        "it has revision {revision}, {why}; `lineate apply --upgrade` makes a corrected version (docs/upgrading.md#revisions)"
+fn outdated(revision: Revision, why: &str) -> Notice {
+    Notice::new(
+        NoticeCode::Outdated,
+        phrase!(
+            "it has revision {revision}, {why}; {apply_upgrade} makes a corrected version (docs/upgrading.md#revisions)";
+            apply_upgrade = Action::apply_upgrade()
+        ),
     )
 }
 

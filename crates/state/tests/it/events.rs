@@ -11,7 +11,7 @@ use lineate_state::{
     command::{Command, CopiedRows, Define, Load, Remove, Reply, RowErasureStep},
     level::{Level, RaiseLevel},
 };
-use lineate_types::{DurationUs, HistoryId, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{DurationUs, HistoryId, NoticeCode, TimestampUs, ViewDefinition, ViewId};
 use serde_json::{Value, json};
 
 use crate::{
@@ -236,9 +236,9 @@ fn offsets_and_lifetimes_are_named_and_need_level_11() {
 /// The warnings in the plan of a file, a line each, without those about its revision.
 fn warnings_of(catalog: &Catalog, file: Value) -> String {
     let plan = catalog.plan(&read(file)).expect("valid");
-    let details = plan.changes.iter().flat_map(|change| &change.details);
-    let details = details.filter(|line| !line.contains("it has revision"));
-    details.filter_map(|line| line.strip_prefix("warning: ")).collect::<Vec<_>>().join("\n")
+    let notices = plan.changes.iter().flat_map(|change| &change.notices);
+    let notices = notices.filter(|notice| notice.code != NoticeCode::Outdated);
+    notices.map(|notice| notice.message.as_str()).collect::<Vec<_>>().join("\n")
 }
 
 /// A file with one aggregate of events that are known after a delay.
@@ -321,7 +321,7 @@ fn only_steps_of_weeks_change_with_the_seventh_revision() {
         assert_eq!(host.apply(Command::Define(define)), Reply::Done);
 
         let again = plan_at(&host, level, false);
-        let mut details = again.changes.iter().flat_map(|change| &change.details);
+        let mut details = again.changes.iter().flat_map(crate::plans::details);
         assert_eq!(details.any(|line| line.contains("weeks begin on Thursday")), changes, "{step}");
         assert!(again.resolved.views.is_empty(), "{step}");
 

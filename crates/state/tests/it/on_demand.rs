@@ -44,7 +44,7 @@ fn plans(files: &[Definitions], expected: &Expect) {
             Ok(plan) => {
                 let service = plan.changes.last().expect("a service");
                 text += &format!("{} {}\n", service.kind, service.name);
-                service.details.iter().for_each(|detail| text += &format!("    {detail}\n"));
+                crate::plans::details(service).iter().for_each(|detail| text += &format!("    {detail}\n"));
                 let differences = plan.changed_answers.iter().flat_map(|changed| &changed.differences);
                 differences.for_each(|difference| text += &format!("  ! {difference}\n"));
                 if plan.is_empty() {

@@ -5,7 +5,7 @@ use lineate_state::{
     catalog::{Catalog, Plan, authored::Definitions},
     command::{AssertionDraft, Command, Define, Reply},
 };
-use lineate_types::{Hash, MatchMode, ViewId};
+use lineate_types::{Hash, MatchMode, Notice, Phrase, Severity, ViewId};
 use serde_json::{Value, json};
 
 use crate::host::{Host, refusal};
@@ -45,11 +45,20 @@ fn applied(file: &Value) -> Catalog {
     host.store.meta.catalog().clone()
 }
 
+/// The details and the notices of a change, as a plan shows them.
+pub(crate) fn details(change: &lineate_state::catalog::Change) -> Vec<String> {
+    let line = |notice: &Notice| match notice.code.severity() {
+        Severity::Note => notice.message.to_string(),
+        Severity::Warning => format!("warning: {}", notice.message),
+    };
+    change.details.iter().cloned().chain(change.notices.iter().map(line)).collect()
+}
+
 pub(crate) fn show(plan: &Plan) -> String {
     let mut text = String::new();
     for change in &plan.changes {
         text += &format!("{} {} {}\n", change.kind, change.what, change.name);
-        change.details.iter().for_each(|detail| text += &format!("    {detail}\n"));
+        details(change).iter().for_each(|detail| text += &format!("    {detail}\n"));
         change.breaks.iter().for_each(|breaks| text += &format!("  ! {breaks}\n"));
     }
     text
@@ -241,8 +250,11 @@ fn new_ttl_and_added_or_renamed_features_keep_the_rows() {
         assert_eq!((view.version, view.history), (2, was.history), "{after}");
         assert!(was.features.iter().all(|old| view.features.iter().any(|new| new.column == old.column)));
         let change = plan.changes.iter().find(|change| change.what == "view").expect("is named");
-        text +=
-            &format!("{}{}\n", change.details.join("; "), change.breaks.concat().replace("rows", " ! rows"));
+        text += &format!(
+            "{}{}\n",
+            change.details.join("; "),
+            Phrase::join(&change.breaks, "").replace("rows", " ! rows")
+        );
     }
     expect![[r#"
         ttl: 3h -> 4h
@@ -272,7 +284,7 @@ fn a_created_time_can_follow_from_the_event_time() {
     assert_ne!(later.resolved.views.first().map(|later| later.history), Some(view.history));
     let change = later.changes.iter().find(|change| change.what == "view").expect("is named");
     let warning = "warning: rows are known after 2d, but expire after 3h; ttl counts from the event time";
-    assert_eq!(change.details, ["created_time: seen + 1d -> seen + 2d", warning]);
+    assert_eq!(details(change), ["created_time: seen + 1d -> seen + 2d", warning]);
     let other = catalog.plan(&read(one_view(&json!({"created_time": "at + 1d"})))).expect_err("another time");
     assert!(other.to_string().contains("write `seen + 1d`"), "{other}");
 }
@@ -292,7 +304,7 @@ fn undoing_a_change_brings_the_rows_back() {
     assert_eq!((view.version, view.history), (3, first.history));
     let change = plan.changes.iter().find(|change| change.what == "view").expect("is named");
     let again = "weather@v3 has the rows of weather@v1 again; `lineate fill weather` adds those that only later versions have";
-    assert_eq!(change.breaks.first().map(String::as_str), Some(again));
+    assert_eq!(change.breaks.first().map(Phrase::as_str), Some(again));
     let answers = &plan.changed_answers.first().expect("the service changes").differences;
     assert_eq!(answers.first().map(String::as_str), Some("weather has the rows of weather@v1 again"));
     let moved = plan.moved_writes.first().expect("they go elsewhere");
@@ -335,7 +347,10 @@ fn a_rename_that_comes_too_late_says_what_to_do() {
     let plan = host.store.meta.catalog().plan(&read(renamed(json!("wind")))).expect("plans");
     assert!(plan.is_empty());
     let change = plan.changes.iter().find(|change| change.what == "view").expect("is named");
-    assert!(change.breaks.concat().contains("apply the definition of weather@v1 again"), "{change:?}");
+    assert!(
+        Phrase::join(&change.breaks, "").contains("apply the definition of weather@v1 again"),
+        "{change:?}"
+    );
 }
 
 #[test]

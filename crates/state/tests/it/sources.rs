@@ -13,7 +13,7 @@ use lineate_state::{
     meta::{StoredSource, begin_new_log},
 };
 use lineate_storage::kv::OrderedKv;
-use lineate_types::{DataType, HistoryId, Revision, TimestampUs, ViewId};
+use lineate_types::{DataType, HistoryId, Notice, Revision, TimestampUs, ViewId};
 use serde_json::{Value, json};
 
 use crate::{
@@ -295,7 +295,7 @@ fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
         let plan =
             host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
         let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
-        let warnings = change.details.iter().filter(|line| line.starts_with("warning: "));
+        let warnings = change.notices.iter().map(|notice| notice.message.as_str());
         let (of_labels, others): (Vec<_>, Vec<_>) =
             warnings.partition(|line| line.contains("has no created time"));
         assert_eq!(!others.is_empty(), warns, "{view}");
@@ -314,7 +314,7 @@ fn a_plan_warns_of_an_added_feature_if_the_table_is_not_read_again() {
         view["features"] = json!([{"name": "x", "type": "int64"}, {"name": "y", "type": "int64"}]);
         let plan =
             host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
-        let details = plan.changes.iter().flat_map(|change| &change.details);
+        let details = plan.changes.iter().flat_map(crate::plans::details);
         assert_eq!(
             details
                 .filter(|line| line.contains("is null in them until you run `lineate source replay one`"))
@@ -402,7 +402,7 @@ impl ExpressionEngine for WithoutExpressions {
         false
     }
 
-    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<String> {
+    fn warnings(&self, _: &str, _: &[(String, DataType)]) -> Vec<Notice> {
         Vec::new()
     }
 }
@@ -436,7 +436,7 @@ fn existing_snapshots_stay_whole_until_they_are_upgraded() {
         let plan =
             host.store.meta.catalog().plan_revising(&file, &WithoutExpressions, revising).expect("plans");
         let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
-        let details = change.details.concat();
+        let details = crate::plans::details(change).concat();
         assert_eq!(details.contains("changes: mirror"), mirrors, "{details}");
         assert_eq!(details.contains("--upgrade"), !mirrors, "{details}");
     }

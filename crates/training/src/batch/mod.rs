@@ -12,10 +12,10 @@ use arrow::{
     compute::concat_batches,
     datatypes::{Field, Schema},
 };
-use lineate_intake::{Notice, SpineIntake};
+use lineate_intake::SpineIntake;
 use lineate_node::{Node, ServicePlan};
 use lineate_segment::schema::timestamp_type;
-use lineate_types::{MatchMode, TimestampUs};
+use lineate_types::{MatchMode, Notice, TimestampUs};
 
 use crate::{LabelJoin, Result, columns::spine_intake, labels_at_once, scheduled_reads::ScheduledReads};
 

@@ -7,7 +7,7 @@ use lineate_state::{
     catalog::watches::{AcceptedLeak, Acceptor, LeakKind},
     meta::Meta,
 };
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, Phrase, TimestampUs, phrase};
 
 use super::{
     Certainty, Leak, LeakFinding, LeakSearch,
@@ -37,7 +37,7 @@ pub(super) struct LeakCause<'a> {
     /// Says what is wrong, given the hits that the message is about. It has no full stop.
     pub(super) problem: &'a dyn Fn(&[&RuleHit<'_>]) -> String,
     /// Whole sentences.
-    pub(super) cure: &'a str,
+    pub(super) cure: Phrase,
 }
 
 /// What a rule has found for one feature, or for the split.
@@ -169,14 +169,14 @@ impl LeakSearch<'_> {
         let mut seen = BTreeSet::new();
         open.retain(|(_, finding)| seen.insert(finding.feature.clone()));
         accepted.retain(|(_, finding)| seen.insert(finding.feature.clone()));
-        self.report.leaks.extend(cause.leak(open, cause.cure));
-        self.report.accepted.extend(cause.leak(accepted, ""));
+        self.report.leaks.extend(cause.leak(open, Some(&cause.cure)));
+        self.report.accepted.extend(cause.leak(accepted, None));
     }
 }
 
 impl LeakCause<'_> {
     /// `None` without findings.
-    fn leak(&self, findings: Vec<(&RuleHit<'_>, LeakFinding)>, cure: &str) -> Option<Leak> {
+    fn leak(&self, findings: Vec<(&RuleHit<'_>, LeakFinding)>, cure: Option<&Phrase>) -> Option<Leak> {
         let (hits, findings): (Vec<&RuleHit<'_>>, Vec<LeakFinding>) = findings.into_iter().unzip();
         let (view, affected) = match hits.first()?.subject {
             HitSubject::Input(view, _) => {
@@ -186,7 +186,8 @@ impl LeakCause<'_> {
             HitSubject::Output(_, stored) => (stored.map(|(alias, _)| alias), String::new()),
             HitSubject::Split => (None, String::new()),
         };
-        let message = format!("{}.{affected} {cure}", (self.problem)(&hits)).trim_end().to_owned();
+        let problem = phrase!("{}.{affected}", (self.problem)(&hits));
+        let message = Phrase::join([&problem].into_iter().chain(cure.filter(|cure| !cure.is_empty())), " ");
         Some(Leak {
             kind: self.kind,
             certainty: self.certainty,

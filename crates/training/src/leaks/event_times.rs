@@ -3,12 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use lineate_node::{
-    Node,
-    api::{Notice, NoticeKind},
-};
+use lineate_node::Node;
 use lineate_state::rows::Rows;
-use lineate_types::{MatchMode, Period, PeriodFinder, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, MatchMode, Notice, NoticeCode, Period, PeriodFinder, TimestampUs, ViewDefinition, phrase,
+};
 
 use super::read_view::ReadView;
 use crate::join::Found;
@@ -61,23 +60,21 @@ fn notice(rows: &Rows, read: &ReadView<'_>, source: &ViewDefinition, found: &Fou
     let through =
         if view.id == source.id { String::new() } else { format!(" (read by the refreshes of {view})") };
     let cure = match read.is_foreign {
-        true => format!("ask project `{}` to give the view a delay", source.project),
-        false => format!(
-            "add `created_time: {}` to the view; if its values hold from that time, such as prices, give it a created time; if the \
-             rows are events, windows over them (`aggregates`, docs/windows.md) count only earlier ones",
-            ViewDefinition::after(&source.event_time, length)
+        true => phrase!("ask project `{}` to give the view a delay", source.project),
+        false => phrase!(
+            "add {created_time} to the view; if its values hold from that time, such as prices, give it a created time; if the \
+             rows are events, windows over them (`aggregates`, docs/windows.md) count only earlier ones";
+            created_time = Action::define("created_time", ViewDefinition::after(&source.event_time, length))
         ),
     };
-    Notice {
-        kind: NoticeKind::Empty,
-        file: String::new(),
-        column: String::new(),
-        message: format!(
+    Notice::new(
+        NoticeCode::Leak,
+        phrase!(
             "labels have exactly the event time of their row of view {source}{through}, which has no created time, so the row may have been \
-             known only later; if it has the values of a whole {name}, for example, {cure}"
+             known only later; if it has the values of a whole {name}, for example, {cure}";
+            cure = cure
         ),
-        rows: found.at_event_time,
-    }
+    ).with_rows(found.at_event_time)
 }
 
 /// The inputs of a derived view, at any depth, whose rows probably have exactly the times of its refreshes. Only the bounds of their

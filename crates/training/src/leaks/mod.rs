@@ -26,7 +26,7 @@ use arrow::array::RecordBatch;
 use lineate_ledger::graph::grouped;
 use lineate_node::{Cancellation, Node, api::OnProgress};
 use lineate_state::meta::DatasetState;
-use lineate_types::{DurationUs, MatchMode, VersionedName};
+use lineate_types::{Action, DurationUs, MatchMode, Phrase, VersionedName, phrase};
 
 use self::{
     accepted::Acceptances,
@@ -154,7 +154,7 @@ fn search(
     let labels = SampledLabels::read(worker, stored, label.as_deref())?;
     let mut search = LeakSearch::new(worker, Purpose::Report, &labels);
     if dataset.draft.parts.is_some() {
-        search.skip("the parts of the training set; all counts are of the sample that the store has".into());
+        search.skip("the parts of the training set; all counts are of the sample that the store has");
     }
     if labels.sampled() < labels.total {
         search.skip(format!("the labels outside a sample of {}", grouped(labels.sampled())));
@@ -177,16 +177,17 @@ fn search(
     match &label {
         Some(label) => tells_label::check(&mut search, dataset, label, (&keys, &of_keys), join)?,
         None => {
-            search.skip(
-                "whether a feature or the split tells the label; name its column with `--label`".into(),
-            );
+            search.skip(phrase!(
+                "whether a feature or the split tells the label; name its column with {label}";
+                label = Action::option_label()
+            ));
         }
     }
     shared_split::check_targets(&mut search, stored)?;
     shared_split::check_neighbours(&mut search, stored, label.as_deref(), &of_keys);
 
     let mut report = search.report;
-    report.not_checked.extend(INVISIBLE.map(str::to_owned));
+    report.not_checked.extend(INVISIBLE.map(Phrase::from));
     Ok(LeakReport { label, ..report })
 }
 
@@ -197,7 +198,8 @@ impl<'a> LeakSearch<'a> {
     }
 
     /// Notes something that was not checked.
-    fn skip(&mut self, what: String) {
+    fn skip(&mut self, what: impl Into<Phrase>) {
+        let what: Phrase = what.into();
         if !self.report.not_checked.contains(&what) {
             self.report.not_checked.push(what);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use lineate_ledger::graph::{counted, grouped};
 use lineate_state::catalog::watches::LeakKind;
+use lineate_types::Phrase;
 
 /// The most features or columns that a message names.
 const NAMED: usize = 8;
@@ -20,7 +21,7 @@ pub struct LeakReport {
     /// The features that tell the label best, with their strengths, in descending order.
     pub strongest: Vec<(String, f64)>,
     /// What the rules have not decided, or cannot see.
-    pub not_checked: Vec<String>,
+    pub not_checked: Vec<Phrase>,
 }
 
 /// One cause, with what it affects.
@@ -33,7 +34,7 @@ pub struct Leak {
     /// The alias of the view in the service, if the cause lies in one.
     pub view: Option<String>,
     /// The cause, the features and the cure, in sentences.
-    pub message: String,
+    pub message: Phrase,
     /// At least one.
     pub findings: Vec<LeakFinding>,
 }

@@ -1,9 +1,8 @@
 //! The one warning about the leaks of a new training set. It has the rules that need no label column.
 
-use lineate_node::api::{Notice, NoticeKind};
 use lineate_state::{catalog::watches::LeakKind, command::SpineDraft};
 use lineate_storage::catch_panic;
-use lineate_types::Name;
+use lineate_types::{Action, Name, Notice, NoticeCode, Phrase, phrase};
 
 use super::{
     Certainty, LeakSearch, Purpose,
@@ -40,7 +39,7 @@ pub(crate) fn leak_warning(worker: &Worker, new: NewLabels<'_>) -> Result<Option
     worker.cancellation.check()?;
     if let Err(error) | Ok(Err(error)) = searched {
         tracing::warn!(%error, "cannot search a new training set for leaks");
-        causes.push(notice("the search for leaks has failed".to_owned()));
+        causes.push(notice("the search for leaks has failed"));
     }
     Ok(merged(causes, &dataset))
 }
@@ -75,23 +74,26 @@ fn add_causes(worker: &Worker, new: NewLabels<'_>, causes: &mut Vec<Notice>) -> 
     searched
 }
 
-fn notice(message: String) -> Notice {
-    Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 }
+fn notice(message: impl Into<Phrase>) -> Notice {
+    Notice::new(NoticeCode::Leak, message)
 }
 
 /// Makes one notice of all causes. An only cause keeps its column and its number of rows.
 fn merged(mut causes: Vec<Notice>, dataset: &str) -> Option<Notice> {
-    let sentences = |cause: &Notice| format!("{}.", cause.message.trim_end_matches('.'));
-    let pointer = format!("`lineate dataset leaks {dataset}` has the whole report");
+    let sentences = |cause: &Notice| {
+        let stop = if cause.message.ends_with('.') { "" } else { "." };
+        phrase!("{message}{stop}"; message = &cause.message)
+    };
+    let pointer = phrase!("{find_leaks} has the whole report"; find_leaks = Action::find_leaks(dataset));
     if causes.len() <= 1 {
         let only = causes.pop()?;
-        return Some(Notice { message: format!("{} {pointer}", sentences(&only)), ..only });
+        return Some(Notice { message: Phrase::join([sentences(&only), pointer], " "), ..only });
     }
     let numbered = (1..).zip(&causes).map(|(number, cause): (usize, _)| {
         let column =
             if cause.column.is_empty() { String::new() } else { format!("column `{}`: ", cause.column) };
-        format!("({number}) {column}{}", sentences(cause))
+        phrase!("({number}) {column}{text}"; text = sentences(cause))
     });
-    let numbered: Vec<String> = numbered.collect();
-    Some(notice(format!("{} causes of leaks: {} {pointer}", causes.len(), numbered.join(" "))))
+    let numbered = Phrase::join(numbered.chain([pointer]), " ");
+    Some(notice(phrase!("{} causes of leaks: {numbered}", causes.len(); numbered = numbered)))
 }

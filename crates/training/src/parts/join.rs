@@ -2,13 +2,9 @@
 
 use bytes::Bytes;
 use lineate_intake::ForeignFile;
-use lineate_node::{
-    Cancellation, Node, ServicePlan,
-    api::{Notice, OnProgress},
-    notice_of_erased,
-};
+use lineate_node::{Cancellation, Node, ServicePlan, api::OnProgress, notice_of_erased};
 use lineate_storage::blob::BlobStore;
-use lineate_types::limits;
+use lineate_types::{Notice, limits};
 
 use super::{
     LABELS, Part,

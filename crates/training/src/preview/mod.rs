@@ -15,12 +15,9 @@ use arrow::{
 };
 use lineate_intake::{ForeignFile, IntakeBatches, SpineIntake};
 use lineate_node::{
-    Cancellation, KnownTimeGaps, Node, ServicePlan,
-    api::{Notice, OnProgress},
-    refresh::NeededRefreshes,
-    removed_rows,
+    Cancellation, KnownTimeGaps, Node, ServicePlan, api::OnProgress, refresh::NeededRefreshes, removed_rows,
 };
-use lineate_types::{FileOptions, MatchMode, TimestampUs};
+use lineate_types::{FileOptions, MatchMode, Notice, TimestampUs};
 
 pub use self::plan::PreviewPlan;
 use crate::{

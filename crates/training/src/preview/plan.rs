@@ -5,14 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use lineate_node::{
-    Node, ServicePlan, Unapplied, ViewPlan,
-    api::{Notice, NoticeKind},
-    sql::QueryInput,
-};
+use lineate_node::{Node, ServicePlan, Unapplied, ViewPlan, sql::QueryInput};
 use lineate_state::catalog::{Catalog, Revising, authored};
 use lineate_types::{
-    Action, DataType, HistoryId, Name, Phrase, Problem, TimestampUs, VersionedName, ViewDefinition, phrase,
+    Action, DataType, HistoryId, Name, Notice, NoticeCode, Phrase, Problem, TimestampUs, VersionedName,
+    ViewDefinition, phrase,
 };
 
 use crate::{
@@ -34,7 +31,7 @@ pub struct PreviewPlan {
     /// The views whose loads and seals have the rows that are read.
     pub stored_views: Vec<QueryInput>,
     /// What a plan of the definitions warns of.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Notice>,
     pub(super) read_point: TimestampUs,
     pub(super) notices: Vec<Notice>,
 }
@@ -214,12 +211,18 @@ fn check_rows(stored: &Catalog, planned: &Catalog, plan: &ViewPlan) -> Result<()
 /// Says if the values of a view do not show what the caller may expect.
 fn doubt(node: &Node, stored: &Catalog, planned: &Catalog, view: &ViewDefinition) -> Option<Notice> {
     let newest = planned.view_versions(&view.project, &view.name).pop()?;
-    let message = if newest.id != view.id && stored.view_by_id(newest.id).is_none() {
-        format!("the service reads {view}, and not the changed view; pass the service with the definitions")
+    let (code, message) = if newest.id != view.id && stored.view_by_id(newest.id).is_none() {
+        let message = format!(
+            "the service reads {view}, and not the changed view; pass the service with the definitions"
+        );
+        (NoticeCode::EarlierVersionRead, message)
     } else if node.rows().read().history(view.recorded_history()).is_none() {
-        format!("the store has no rows for view {view}, so it has only zeros and nulls")
+        (
+            NoticeCode::NoMatch,
+            format!("the store has no rows for view {view}, so it has only zeros and nulls"),
+        )
     } else {
         return None;
     };
-    Some(Notice { kind: NoticeKind::Empty, file: String::new(), column: String::new(), message, rows: 0 })
+    Some(Notice::new(code, message))
 }

@@ -8,11 +8,11 @@ use arrow::{
     datatypes::{FieldRef, TimestampMicrosecondType},
 };
 use lineate_intake::{IntakeBatches, unpacked_bytes};
-use lineate_node::api::{Notice, Progress};
+use lineate_node::api::Progress;
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::{ColumnDraft, SpineDraft, SplitDraft};
 use lineate_storage::blob::BlobStore;
-use lineate_types::{DurationUs, Hash, TimestampUs, limits};
+use lineate_types::{DurationUs, Hash, Notice, TimestampUs, limits};
 
 use crate::{
     Result,

@@ -7,14 +7,12 @@ use arrow::{
     compute::{concat_batches, filter_record_batch, not, nullif},
     datatypes::{FieldRef, Schema},
 };
-use lineate_node::{
-    Cancellation, Node, ViewPlan,
-    api::{Notice, NoticeKind, OnProgress},
-    removed_rows,
-};
+use lineate_node::{Cancellation, Node, ViewPlan, api::OnProgress, removed_rows};
 use lineate_segment::logical_hash::ColumnHasher;
 use lineate_state::command::TargetDraft;
-use lineate_types::{ClockCorrections, DurationUs, Hash, MatchMode, TimestampUs};
+use lineate_types::{
+    Action, ClockCorrections, DurationUs, Hash, MatchMode, Notice, NoticeCode, Phrase, TimestampUs, phrase,
+};
 
 use super::{LATER_TIME_COLUMN, TargetPlan};
 use crate::{
@@ -254,9 +252,9 @@ impl TargetJoin {
 }
 
 impl OpenTarget {
-    fn notice(&self, message: String) -> Notice {
+    fn notice(&self, message: impl Into<Phrase>) -> Notice {
         let column = self.target.draft.name.to_string();
-        Notice { kind: NoticeKind::Empty, file: String::new(), column, message, rows: 0 }
+        Notice::new(NoticeCode::DoubtfulTarget, message).in_column(column)
     }
 
     fn add_to_sample(&mut self, labels: &RecordBatch, time_column: &str) -> Result<()> {
@@ -267,7 +265,7 @@ impl OpenTarget {
         self.sample.offer(&filter_record_batch(&later, &not(&is_incomplete)?)?)
     }
 
-    fn messages(&self, labels: u64) -> Result<Vec<String>> {
+    fn messages(&self, labels: u64) -> Result<Vec<Phrase>> {
         let Self { target, last_event_time, incomplete, after_rows, .. } = self;
         let TargetDraft { feature, after, complete_until, .. } = &target.draft;
         let mut messages = Vec::new();
@@ -288,7 +286,7 @@ impl OpenTarget {
                 Some(reach) => format!("take it {reach} after the label, or use a shorter window"),
                 None => format!("use a window of {after} instead of `all`"),
             };
-            messages.push(format!(
+            messages.push(phrase!(
                 "the window of `{feature}` starts before the label's time, so features can leak the target; {advice}"
             ));
         }
@@ -296,14 +294,14 @@ impl OpenTarget {
         let in_sample = self.join.count_older_answers(self.sample.batches(), DurationUs(after.0 - 1))?;
         if in_sample > 0 {
             let from_earlier_rows = self.sample.estimate(in_sample);
-            messages.push(format!(
+            messages.push(phrase!(
                 "for {from_earlier_rows} of {labels} labels, the value is from a row at or before the label's time, because none \
                  followed within {after}; to get only later rows, use the aggregate `last_k` over {after}, or a view whose `ttl` \
                  is shorter than {after}"
             ));
         }
         if *incomplete > 0 {
-            messages.push(format!(
+            messages.push(phrase!(
                 "null for {incomplete} of {labels} labels, because {after} after their times is later than {complete_until}, \
                  until which the rows are complete; leave these labels out of training"
             ));
@@ -311,14 +309,16 @@ impl OpenTarget {
         // A count of 0 looks like a value, also if the rows only end too early.
         for view in target.plan.views.iter().map(|plan| &plan.view).filter(|_| *after_rows > 0) {
             if *last_event_time == TimestampUs::MIN {
-                messages.push(format!(
-                    "the snapshot has no rows for view {view}; load some with `lineate ingest`"
+                messages.push(phrase!(
+                    "the snapshot has no rows for view {view}; load some with {ingest}";
+                    ingest = Action::command_ingest()
                 ));
             } else if !target.has_stated_end {
-                messages.push(format!(
+                messages.push(phrase!(
                     "for {after_rows} of {labels} labels, {after} after their times is later than the last row for view \
                      {view}, of {last_event_time}; if later rows are missing, counts and sums are too low, so set \
-                     `--complete-until` to the time at which your data ends"
+                     {complete_until} to the time at which your data ends";
+                    complete_until = Action::option_complete_until()
                 ));
             }
         }

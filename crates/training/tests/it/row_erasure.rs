@@ -5,12 +5,12 @@ use std::{fs, sync::Arc};
 use arrow::array::{Array, AsArray};
 use lineate_node::{
     Node,
-    api::{EntityKeys, ErasureTerm, Notice, OnProgress, Progress, RowsOfView},
+    api::{EntityKeys, ErasureTerm, OnProgress, Progress, RowsOfView},
 };
 use lineate_training::{
     DatasetRequest, DatasetRows, Error, RowsOfDataset, RowsOfKeys, finish_row_erasures, plan_erasure, verify,
 };
-use lineate_types::{EntityKey, KeyValue, Requester, VersionedName};
+use lineate_types::{EntityKey, KeyValue, Notice, Requester, VersionedName};
 use serde_json::json;
 
 use crate::{

@@ -92,6 +92,7 @@ actions! {
         fill(view) => "lineate fill <view>";
         fill_from(view, source) => "lineate fill <view> --from <source>";
         fill_values(view) => "lineate fill <view> --values FILE";
+        fill_values_again(view) => "lineate fill <view> --values";
         option_from() => "--from VIEW";
         refresh(view) => "lineate refresh <view>";
         refresh_at(view) => "lineate refresh <view> --at TIME";
@@ -111,6 +112,8 @@ actions! {
         option_accept_gap() => "--accept-gap";
         retry_source(view) => "lineate source retry <view>";
         replay_source(view) => "lineate source replay <view>";
+        command_replay_source() => "lineate source replay";
+        plan_replay(view) => "lineate source replay <view> --plan";
         wait_for_source(view) => "lineate source wait <view>";
 
         // Reads and training sets.

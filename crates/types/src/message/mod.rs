@@ -16,6 +16,6 @@ mod phrase;
 mod template;
 
 pub use action::Action;
-pub use code::NoticeCode;
-pub use notice::{Notice, Severity, Subject};
+pub use code::{NoticeCode, Severity};
+pub use notice::Notice;
 pub use phrase::Phrase;

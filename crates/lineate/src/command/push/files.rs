@@ -15,10 +15,10 @@ use lineate_client::{
     Client, Rows, RowsPayload, ipc,
     v1::{self, PushOpen, definition::Definition},
 };
-use lineate_intake::{Intake, Notice, NoticeKind, Reading, folded, partitions_in};
+use lineate_intake::{Intake, Reading, folded, partitions_in};
 use lineate_types::{
-    DataType, ErrorCode, EventIdentity, Feature, HasKind, HistoryId, KeyColumn, KeyType, Name, TimestampUs,
-    ViewDefinition, ViewId, limits,
+    DataType, ErrorCode, EventIdentity, Feature, HasKind, HistoryId, KeyColumn, KeyType, Name, NoticeCode,
+    TimestampUs, ViewDefinition, ViewId, limits,
 };
 use tokio::sync::mpsc;
 
@@ -174,9 +174,9 @@ impl PushedFiles {
 
     /// The folded names of the columns that the view may not read: those that its check has left out, and those in paths.
     fn spare_columns(&self, notices: &[v1::Notice]) -> BTreeSet<String> {
-        let ignored = notices
-            .iter()
-            .filter(|notice| notice.kind() == v1::notice::Kind::Ignored && !notice.column.is_empty());
+        let ignored = notices.iter().filter(|notice| {
+            notice.known_code() == Some(NoticeCode::ColumnIgnored) && !notice.column.is_empty()
+        });
         let in_paths = self.inputs.files().iter().flat_map(|file| partitions_in(&file.name()));
         ignored.map(|notice| folded(&notice.column)).chain(in_paths.map(|(name, _)| folded(&name))).collect()
     }
@@ -209,7 +209,7 @@ impl PushedFiles {
                         ..v1::Progress::default()
                     });
                 }
-                notices.extend(batches.notices().into_iter().map(message));
+                notices.extend(batches.notices().into_iter().map(v1::Notice::from));
             }
             Ok((rows, notices))
         });
@@ -349,19 +349,4 @@ fn definition(view: v1::View) -> Option<ViewDefinition> {
         files: Some(lineate_proto::file_options(view.file_options.clone()).ok()?),
         revision: lineate_types::Revision::FIRST,
     })
-}
-
-fn message(Notice { kind, file, column, message, rows }: Notice) -> v1::Notice {
-    let kind = match kind {
-        NoticeKind::Ignored => v1::notice::Kind::Ignored,
-        NoticeKind::Renamed => v1::notice::Kind::Renamed,
-        NoticeKind::Converted => v1::notice::Kind::Converted,
-        NoticeKind::Empty => v1::notice::Kind::Empty,
-        NoticeKind::Replaced => v1::notice::Kind::Replaced,
-        NoticeKind::Removed => v1::notice::Kind::Removed,
-        NoticeKind::Broken => v1::notice::Kind::Broken,
-        NoticeKind::Held => v1::notice::Kind::Held,
-        NoticeKind::Unknown => v1::notice::Kind::Unspecified,
-    };
-    v1::Notice { kind: kind.into(), file, column, message, rows }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_replica::Replica;
 use lineate_state::catalog::{Catalog, Plan, authored::Definitions};
-use lineate_types::{Name, NodeKind};
+use lineate_types::{Name, NodeKind, Notice, NoticeCode};
 
 use super::annotations::annotations_of;
 
@@ -35,7 +35,8 @@ pub(super) fn warn(replica: &Replica, before: &Catalog, file: &Definitions, plan
                 _ => format!(": {tag}"),
             };
             let title = if *project == file.project { name.to_string() } else { format!("{project}/{name}") };
-            change.details.push(format!("warning: view `{title}` is deprecated{advice}"));
+            let message = format!("view `{title}` is deprecated{advice}");
+            change.notices.push(Notice::new(NoticeCode::Deprecated, message));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use lineate_replica::expressions::{self, CompileExpression};
 use lineate_state::catalog::{CheckedExpression, ExpressionEngine};
-use lineate_types::{DataType, Revision};
+use lineate_types::{DataType, Notice, Revision};
 
 pub(crate) struct Engine(pub(crate) Option<CompileExpression>);
 
@@ -33,7 +33,7 @@ impl ExpressionEngine for Engine {
         expressions::review(self.0, text, columns).difference_since(revision)
     }
 
-    fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<String> {
+    fn warnings(&self, text: &str, columns: &[(String, DataType)]) -> Vec<Notice> {
         expressions::review(self.0, text, columns).warnings
     }
 }

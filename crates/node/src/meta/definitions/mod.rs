@@ -24,7 +24,9 @@ use lineate_state::{
     },
     command::{Command, Define, Reply},
 };
-use lineate_types::{HistoryId, Name, Requester, ServiceDefinition, ViewDefinition};
+use lineate_types::{
+    Action, HistoryId, Name, Notice, NoticeCode, Phrase, Requester, ServiceDefinition, ViewDefinition, phrase,
+};
 
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
 use crate::{
@@ -256,32 +258,34 @@ pub(crate) async fn set_default_project(
 }
 
 /// Describes the changes for programs that write to a view (`write::receivers`).
-fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<String> {
+fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<Phrase> {
     let MovedWrites { view: name, to, from, from_history, also } = moved;
-    let running = format!(
-        "a `lineate push` that is running writes to {from} and not to {to} until it is started again"
+    let running = phrase!(
+        "a {push} that is running writes to {from} and not to {to} until it is started again";
+        push = Action::command_push()
     );
     let of_version = |also: &AlsoWritten| match also {
-        AlsoWritten { view, history, read_by } if has_rows(*history) => format!(
-            "rows written to `{name}` must also fit {view} while {read_by} reads it; `lineate retire view:{view}` ends \
-             that, and rows written to `{to}` need not"
+        AlsoWritten { view, history, read_by } if has_rows(*history) => phrase!(
+            "rows written to `{name}` must also fit {view} while {read_by} reads it; {retire} ends \
+             that, and rows written to `{to}` need not";
+            retire = Action::retire(format!("view:{view}"))
         ),
         AlsoWritten { view, read_by, .. } => {
-            format!("{view} has no rows and gets none, so {read_by} has no values of it")
+            phrase!("{view} has no rows and gets none, so {read_by} has no values of it")
         }
     };
     has_rows(*from_history).then_some(running).into_iter().chain(also.iter().map(of_version)).collect()
 }
 
 /// Returns a warning if a view gets an event time after it got rows without one.
-fn of_rows_without_times(replica: &Replica, catalog: &Catalog, view: &ViewDefinition) -> Option<String> {
+fn of_rows_without_times(replica: &Replica, catalog: &Catalog, view: &ViewDefinition) -> Option<Notice> {
     let old = catalog.view_versions(&view.project, &view.name).pop().filter(|old| old.is_timeless())?;
     let has_rows = replica.rows().history(old.history).is_some();
     (has_rows && !view.is_timeless()).then(|| {
-        format!(
-            "warning: the first load of {old} counts for labels of any time, also after a fill; if its data has times, withdraw that \
+        Notice::new(NoticeCode::NoEventTime, format!(
+            "the first load of {old} counts for labels of any time, also after a fill; if its data has times, withdraw that \
              load, and ingest the data again"
-        )
+        ))
     })
 }
 
@@ -337,13 +341,13 @@ fn planned(
     for view in &plan.resolved.views {
         identity::check(replica, &catalog, view)?;
         if let Some(change) = of_views.get_mut(&view.to_string()) {
-            change.details.extend(serving_memory::describe(replica, view, cache_bytes));
-            change.details.extend(of_rows_without_times(replica, &catalog, view));
+            serving_memory::describe(replica, view, cache_bytes, change);
+            change.notices.extend(of_rows_without_times(replica, &catalog, view));
             let events = view.aggregates().and_then(|aggregates| {
                 let planned = plan.resolved.views.iter().find(|other| other.id == aggregates.events);
                 planned.or_else(|| catalog.view_by_id(aggregates.events))
             });
-            change.details.extend(events.and_then(|events| warning_of_loaded_totals(replica, view, events)));
+            change.notices.extend(events.and_then(|events| warning_of_loaded_totals(replica, view, events)));
         }
     }
     // A service without any rows is not live yet: definitions are often changed until the first rows come.
@@ -355,7 +359,8 @@ fn planned(
         if let Some(change) = of_views.get_mut(&moved.to) {
             change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
             if rows.history(moved.from_history).is_some() {
-                change.breaks.extend(catalog.effects_on_derived_views(moved.from_history, &added));
+                let effects = catalog.effects_on_derived_views(moved.from_history, &added);
+                change.breaks.extend(effects.into_iter().map(Phrase::from));
             }
         }
     }

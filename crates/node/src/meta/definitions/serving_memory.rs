@@ -3,17 +3,18 @@
 use lineate_online::WindowMemory;
 use lineate_replica::Replica;
 use lineate_segment::segment::{SegmentInfo, TimeRange};
-use lineate_types::{Aggregate, DurationUs, HistoryId, TimestampUs, ViewDefinition};
+use lineate_state::catalog::Change;
+use lineate_types::{Aggregate, DurationUs, HistoryId, Notice, NoticeCode, TimestampUs, ViewDefinition};
 
 const MIB: f64 = 1024.0 * 1024.0;
 /// Large keys keep the events of this long.
 const DAY: DurationUs = DurationUs(86_400_000_000);
 
-/// Returns the lines about a view. There are none unless it has aggregates.
-pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u64) -> Vec<String> {
-    let Some(aggregates) = view.aggregates() else { return Vec::new() };
-    let Some(window) = aggregates.features.iter().map(Aggregate::horizon).max() else { return Vec::new() };
-    let Some(memory) = WindowMemory::of(aggregates) else { return Vec::new() };
+/// Adds the lines about a view to its change. There are none unless it has aggregates.
+pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u64, change: &mut Change) {
+    let Some(aggregates) = view.aggregates() else { return };
+    let Some(window) = aggregates.features.iter().map(Aggregate::horizon).max() else { return };
+    let Some(memory) = WindowMemory::of(aggregates) else { return };
     let WindowMemory { per_event, per_key, large_key, per_folded_event, .. } = memory;
     let now = replica.commands.now();
     let events_within =
@@ -30,6 +31,11 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
         lines.push(format!(
             "for `over: all`, they also need about {per_key} bytes for all older events of each key"
         ));
+    }
+
+    // Without events, the memory is no news.
+    if events == 0 {
+        change.background.extend_from_slice(&lines);
     }
 
     // No key is large while the view has few events.
@@ -65,12 +71,13 @@ pub(super) fn describe(replica: &Replica, view: &ViewDefinition, cache_bytes: u6
 
     if bytes > cache_bytes {
         let unless = if least_bytes <= cache_bytes { " unless most belong to such keys" } else { "" };
-        lines.push(format!(
-            "warning: these events do not fit{unless}, so lookups of the keys that are left out read their windows from disk; raise \
+        let message = format!(
+            "these events do not fit{unless}, so lookups of the keys that are left out read their windows from disk; raise \
              `cache_bytes`, or shorten the longest window"
-        ));
+        );
+        change.notices.push(Notice::new(NoticeCode::CacheTooSmall, message));
     }
-    lines
+    change.details.extend(lines);
 }
 
 /// Estimates the rows of a history from an event time on, without reading a segment.

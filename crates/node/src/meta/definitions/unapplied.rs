@@ -2,6 +2,7 @@
 
 use lineate_replica::Replica;
 use lineate_state::catalog::{Catalog, Revising, authored};
+use lineate_types::{Notice, Severity};
 
 use super::{deprecated_views, engine::Engine, identity};
 use crate::Result;
@@ -13,7 +14,7 @@ pub struct Unapplied {
     /// What it would have. Another request can take the ids of its new views and histories, so no rows may be read by these.
     pub planned: Catalog,
     /// The warnings of their plan. Each begins with its definition, as in "service `risk`: ".
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Notice>,
 }
 
 impl Unapplied {
@@ -26,8 +27,8 @@ impl Unapplied {
         let warnings = plan.changes.iter().flat_map(|change| {
             // Nothing is applied, so a version would mean nothing.
             let name = change.name.split_once('@').map_or(change.name.as_str(), |(name, _)| name);
-            let warnings = change.details.iter().filter_map(|detail| detail.strip_prefix("warning: "));
-            warnings.map(move |warning| format!("{} `{name}`: {warning}", change.what))
+            let warnings = change.notices.iter().filter(|notice| notice.code.severity() == Severity::Warning);
+            warnings.map(move |warning| warning.clone().after(&format!("{} `{name}`: ", change.what)))
         });
         Ok(Self { warnings: warnings.collect(), planned: stored.with_plan(&plan), stored })
     }

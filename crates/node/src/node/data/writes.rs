@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Cancellation;
 use lineate_state::{
     LoadId,
@@ -10,8 +9,8 @@ use lineate_state::{
     command::{Command, Reply},
 };
 use lineate_types::{
-    Action, Fingerprint, Hash, Name, Past, Principal, Problem, Requester, SessionId, VersionedName,
-    ViewDefinition, phrase,
+    Action, Fingerprint, Hash, Name, Notice, NoticeCode, Past, Principal, Problem, Requester, SessionId,
+    VersionedName, ViewDefinition, phrase,
 };
 
 use crate::{
@@ -178,13 +177,7 @@ impl<'a> WritesHandle<'a> {
     async fn with_memory_warning(self, mut report: LoadReport) -> LoadReport {
         if !report.already_loaded {
             let warning = self.node.inner.online.memory_warning_of_load(report.commit_time).await;
-            report.notices.extend(warning.map(|message| Notice {
-                kind: NoticeKind::Unknown,
-                file: String::new(),
-                column: String::new(),
-                message,
-                rows: 0,
-            }));
+            report.notices.extend(warning.map(|message| Notice::new(NoticeCode::CacheTooSmall, message)));
         }
         report
     }

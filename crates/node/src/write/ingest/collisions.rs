@@ -2,17 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use lineate_intake::Notice;
 use lineate_replica::read::{LoadCount, dating::load_has_moved_ids, distant_repeats};
 use lineate_segment::{segment::SegmentInfo, versions::id_fields};
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{Action, Notice, NoticeCode, TimestampUs, ViewDefinition, phrase};
 use tokio::task::spawn_blocking;
 
 use super::{LoadRoute, Loading};
-use crate::{
-    Result,
-    write::backfills::{self, notice_of_lost_values},
-};
+use crate::{Result, write::backfills::notice_of_lost_values};
 
 impl Loading<'_> {
     /// Says if rows of some uncommitted segments lose to those of another segment, repeat stored ids, or can replace backfilled values.
@@ -42,10 +38,12 @@ impl Loading<'_> {
         .await?;
         self.cancellation.check()?;
         let moved = has_moved.then(|| {
-            backfills::replaced(
-                "most of these ids are stored already with another event time, so their events now count twice; if the times were \
-                 corrected, withdraw this load and write it again with `--replace`, or after you declare `unique_ids: true` on the view"
-                    .to_owned(),
+            Notice::new(NoticeCode::MovedIds,
+                phrase!(
+                    "most of these ids are stored already with another event time, so their events now count twice; if the times were \
+                     corrected, withdraw this load and write it again with {replace}, or after you declare `unique_ids: true` on the view";
+                    replace = Action::option_replace()
+                ),
             )
         });
         Ok(lost.into_iter().chain(moved).chain(notices_of_large_load(view, repeats?)).collect())
@@ -82,5 +80,5 @@ fn notices_of_large_load(view: &ViewDefinition, repeats: LoadCount) -> Vec<Notic
              counted; compare the number of loaded rows with that of `{name}__events`"
         ));
     }
-    messages.into_iter().map(backfills::replaced).collect()
+    messages.into_iter().map(|message| Notice::new(NoticeCode::RowsReplaced, message)).collect()
 }

@@ -2,24 +2,20 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use lineate_intake::Notice;
 use lineate_replica::{
     Replica,
     read::dating::{Dater, Edits, Sender, Sending, has_moved_since},
 };
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{LoadId, Refusal, meta::Meta};
-use lineate_types::{Hash, Past, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{Loading, Receiver, Segments, Source, Sources, Stopped};
 use crate::{
     Error, Result,
     api::Progress,
-    write::{
-        backfills::replaced,
-        past::{notices_of_edits, sender_of_load},
-    },
+    write::past::{notices_of_edits, sender_of_load},
 };
 
 /// Where the rows of a load come from.
@@ -182,9 +178,12 @@ impl Loading<'_> {
 }
 
 fn notice_of_unread_rows(view: &ViewDefinition) -> Notice {
-    replaced(format!(
-        "the stored rows of `{}` could not be read, so loaded rows may lose to versions with a later created time without being counted; \
-         run `lineate verify`",
-        view.name
-    ))
+    Notice::new(
+        NoticeCode::RowsUnreadable,
+        format!(
+            "the stored rows of `{}` could not be read, so loaded rows may lose to versions with a later created time without being counted; \
+                 run `lineate verify`",
+            view.name
+        ),
+    )
 }

@@ -2,11 +2,11 @@
 
 use arrow::{array::RecordBatch, buffer::BooleanBuffer};
 use lineate_bulk::{LoadSink, LoadWriter, StagedFile, WrittenLoad, WrittenRows};
-use lineate_intake::{Intake, Notice, NoticeKind, Read, read_ahead};
+use lineate_intake::{Intake, Read, read_ahead};
 use lineate_replica::Cancellation;
 use lineate_segment::{schema::ViewSchema, versions::id_fields};
 use lineate_state::command::SourceDraft;
-use lineate_types::{EventIdentity, ViewDefinition};
+use lineate_types::{Action, EventIdentity, Notice, NoticeCode, ViewDefinition, phrase};
 
 use super::{
     sources::Source,
@@ -135,32 +135,35 @@ impl LoadedRows {
 /// Returns a notice that says from when rows without a created time count as known. Nearly always, they are about earlier times.
 pub(super) fn notice_of_untimed(schema: &ViewSchema, path: &str, rows: u64) -> Option<Notice> {
     let column = schema.arrow().fields().get(schema.created_time()?)?.name();
-    (rows > 0).then(|| Notice {
-        kind: NoticeKind::Empty,
-        file: path.to_owned(),
-        column: column.clone(),
-        message:
-            "null, so these rows count as known from this load on; `--mode event` finds them for earlier labels"
-                .to_owned(),
-        rows,
+    (rows > 0).then(|| {
+        Notice::new(
+            NoticeCode::NoCreatedTime,
+            phrase!(
+                "null, so these rows count as known from this load on; {mode} finds them for earlier labels";
+                mode = Action::mode("event")
+            ),
+        )
+        .in_file(path)
+        .in_column(column.clone())
+        .with_rows(rows)
     })
 }
 
 /// Returns a notice about rows that are never returned, because later ones have the same key and times.
 fn replaced_rows(rows: u64) -> Option<Notice> {
     let which = if rows == 1 { "1 row has".to_owned() } else { format!("{rows} rows have") };
-    (rows > 0).then(|| Notice {
-        kind: NoticeKind::Replaced,
-        file: String::new(),
-        column: String::new(),
-        message: format!("{which} the same key and times as a later row of this load, which wins"),
-        rows: 0,
+    (rows > 0).then(|| {
+        Notice::new(
+            NoticeCode::RowsReplaced,
+            format!("{which} the same key and times as a later row of this load, which wins"),
+        )
+        .with_cause(which)
     })
 }
 
 /// Returns a notice about rows that may be events of their own, but that the identity does not tell from later ones.
 fn collapsed_events(rows: u64) -> Option<Notice> {
     let mut notice = replaced_rows(rows)?;
-    notice.message += "; they have the same id but other values, so if they are separate events, add a column that tells them apart to `identity`";
+    notice.message.push("; they have the same id but other values, so if they are separate events, add a column that tells them apart to `identity`");
     Some(notice)
 }

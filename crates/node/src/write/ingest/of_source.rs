@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use lineate_bulk::StagedFile;
-use lineate_intake::{Notice, Read, Reading, read_ahead};
+use lineate_intake::{Read, Reading, read_ahead};
 use lineate_replica::{Cancellation, Replica, system};
 use lineate_state::{Refusal, command::SourceStep};
-use lineate_types::{Hash, Requester, TimestampUs, VersionedName, ViewDefinition};
+use lineate_types::{Hash, Notice, Requester, TimestampUs, VersionedName, ViewDefinition};
 use tokio::sync::mpsc;
 
 use super::{LoadRoute, Loading, Stopped, Written, asked_for, recognition::recognise, sources::Sources};

@@ -7,11 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use lineate_intake::{Intake, Notice, NoticeKind, RowOrder};
+use lineate_intake::{Intake, RowOrder};
 use lineate_ledger::Record;
 use lineate_replica::{Cancellation, Replica};
 use lineate_state::LoadId;
-use lineate_types::{EventIdentity, Hash, Name, ViewDefinition};
+use lineate_types::{Action, EventIdentity, Hash, Name, Notice, NoticeCode, Problem, ViewDefinition, phrase};
 
 use super::{
     asked_for,
@@ -268,33 +268,35 @@ impl Recognition {
                 continue;
             };
             let load = found.load;
-            let advice = format!(
-                "load all files of load:l{load} with their partition directories and `--replace load:l{load}` first"
+            let advice = phrase!(
+                "load all files of load:l{load} with their partition directories and {replace_load} first";
+                replace_load = Action::replace_load(format!("load:l{load}"))
             );
             if let Some(other) =
                 taken.insert(found.identity, file.clone()).filter(|other| differ(&other.values, &file.values))
             {
-                return Err(Error::Invalid(format!(
+                return Err(Problem::invalid(phrase!(
                     "`{}` and `{}` both have the bytes of a file of load:l{load}, whose partition is unknown; {advice}",
-                    other.path, file.path
-                )));
+                    other.path,
+                    file.path;
+                    advice = advice
+                ))
+                .into());
             }
             if found.values != file.values {
                 let advice = if file.values.len() < found.values.len() {
-                    "name it with its partition directories"
+                    "name it with its partition directories".into()
                 } else {
-                    &advice
+                    advice
                 };
-                notices.push(Notice {
-                    kind: NoticeKind::Ignored,
-                    file: file.path.clone(),
-                    column: String::new(),
-                    message: format!(
+                notices.push(Notice::new(
+                    NoticeCode::FileSkipped,
+                    phrase!(
                         "skipped, since load:l{load} has a file with the same bytes, and only one of their paths names the partition; if \
-                         this is another file, {advice}"
+                         this is another file, {advice}";
+                        advice = advice
                     ),
-                    rows: 0,
-                });
+                ).in_file(file.path.clone()));
             }
             file.identity = found.identity;
         }

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use lineate_intake::{Notice, NoticeKind, Reading, folded, infer::is_point_in_time, partitions_in};
+use lineate_intake::{Reading, folded, infer::is_point_in_time, partitions_in};
 use lineate_replica::read::distant_repeats;
 use lineate_state::meta::LoadState;
-use lineate_types::{DataType, Hash, HistoryId, TimestampUs, ViewDefinition, ViewId};
+use lineate_types::{DataType, Hash, HistoryId, Notice, NoticeCode, TimestampUs, ViewDefinition, ViewId};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -74,7 +74,7 @@ impl Loading<'_> {
                  on, load them without that column instead",
                 view.name, view.event_time
             );
-            notice(NoticeKind::Replaced, message)
+            Notice::new(NoticeCode::ChangesPast, message)
         })
     }
 
@@ -131,7 +131,7 @@ impl Loading<'_> {
                  (docs/time.md#tables-without-times)",
                 view.name
             );
-            return Ok(Some(notice(NoticeKind::Replaced, message)));
+            return Ok(Some(Notice::new(NoticeCode::CountsFromNow, message)));
         }
         let rule = format!("{view} has no `event_time`, so its first load counts for labels of any time");
         let left_out = left_out(view, read, &segments.rows.notices);
@@ -167,7 +167,7 @@ impl Loading<'_> {
         });
         let message =
             format!("{rule}; if a column says when a row happened, make it the view's `event_time`");
-        Ok((has_times || !left_out.is_empty()).then(|| notice(NoticeKind::Empty, message)))
+        Ok((has_times || !left_out.is_empty()).then(|| Notice::new(NoticeCode::NoEventTime, message)))
     }
 }
 
@@ -176,14 +176,13 @@ fn left_out(view: &ViewDefinition, read: &[&Source], notices: &[Notice]) -> BTre
     let own = view.keys.iter().map(|key| &key.name).chain(view.features.iter().map(|feature| &feature.name));
     let mut used: BTreeSet<String> =
         own.map(|name| folded(view.source_of(name).unwrap_or(name.as_str()))).collect();
-    let of_kind = |kind: NoticeKind| -> Vec<String> {
-        notices.iter().filter(|notice| notice.kind == kind).map(|notice| notice.column.clone()).collect()
+    let columns_with = |code: NoticeCode| -> Vec<String> {
+        notices.iter().filter(|notice| notice.code == code).map(|notice| notice.column.clone()).collect()
     };
-    used.extend(of_kind(NoticeKind::Renamed).iter().map(String::as_str).map(folded));
+    used.extend(columns_with(NoticeCode::ColumnRenamed).iter().map(String::as_str).map(folded));
     let in_paths = read.iter().flat_map(|source| partitions_in(&source.path)).map(|(name, _)| name);
-    in_paths.chain(of_kind(NoticeKind::Ignored)).filter(|name| !used.contains(&folded(name))).collect()
-}
-
-fn notice(kind: NoticeKind, message: String) -> Notice {
-    Notice { kind, file: String::new(), column: String::new(), message, rows: 0 }
+    in_paths
+        .chain(columns_with(NoticeCode::ColumnIgnored))
+        .filter(|name| !used.contains(&folded(name)))
+        .collect()
 }

@@ -7,12 +7,12 @@ use arrow::{
     array::{AsArray, RecordBatch},
     datatypes::TimestampMicrosecondType,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::Replica;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::Catalog;
 use lineate_types::{
-    DurationUs, EventIdentity, KnownAfter, Revision, TimestampUs, ViewDefinition, WindowBounds, Zone,
+    Action, DurationUs, EventIdentity, KnownAfter, Notice, NoticeCode, Phrase, Revision, TimestampUs,
+    ViewDefinition, WindowBounds, Zone, phrase,
 };
 
 const MINUTE_US: i64 = 60_000_000;
@@ -126,25 +126,26 @@ impl SteppedWindows {
 
     /// The notice about the first steps that do not fit the times of a load.
     pub(super) fn notice(&self, events: &ViewDefinition, times: &RoundTimes) -> Option<Notice> {
-        Some(Notice {
-            kind: NoticeKind::Empty,
-            file: String::new(),
-            column: events.event_time.to_string(),
-            message: format!("these rows {}", self.misfit(events, times)?),
-            rows: 0,
-        })
+        Some(
+            Notice::new(
+                NoticeCode::MisalignedTotals,
+                phrase!("these rows {misfit}"; misfit = self.misfit(events, times)?),
+            )
+            .in_column(events.event_time.to_string()),
+        )
     }
 
     /// What is wrong with some rows, as a sentence without its subject.
-    fn misfit(&self, events: &ViewDefinition, times: &RoundTimes) -> Option<String> {
+    fn misfit(&self, events: &ViewDefinition, times: &RoundTimes) -> Option<Phrase> {
         self.0.iter().find_map(|steps| {
             let (first, cure) = steps.misfit(events, times)?;
-            Some(format!(
+            Some(phrase!(
                 "look like totals, but they begin at times such as {}, where no step of {} in {} begins, so its windows can lack the \
                  latest total; {cure}",
                 TimestampUs(first),
                 steps.step,
-                steps.view
+                steps.view;
+                cure = cure
             ))
         })
     }
@@ -156,7 +157,7 @@ pub(crate) fn warning_of_loaded_totals(
     replica: &Replica,
     view: &ViewDefinition,
     events: &ViewDefinition,
-) -> Option<String> {
+) -> Option<Notice> {
     let windows = SteppedWindows::of(std::iter::once(view))?;
     let times: BTreeSet<i64> = {
         let rows = replica.rows();
@@ -164,12 +165,13 @@ pub(crate) fn warning_of_loaded_totals(
         ranges.flat_map(|range| [range.min.0, range.max.0]).take(MOST_TIMES).collect()
     };
     let times = RoundTimes { has_other_time: times.iter().any(|time| time % QUARTER_US != 0), times };
-    Some(format!("warning: the rows of `{}` {}", events.name, windows.misfit(events, &times)?))
+    let message = phrase!("the rows of `{}` {misfit}", events.name; misfit = windows.misfit(events, &times)?);
+    Some(Notice::new(NoticeCode::MisalignedTotals, message))
 }
 
 impl Steps {
     /// If the times are those of totals that begin within these steps, returns the first one and what to do.
-    fn misfit(&self, events: &ViewDefinition, times: &RoundTimes) -> Option<(i64, String)> {
+    fn misfit(&self, events: &ViewDefinition, times: &RoundTimes) -> Option<(i64, Phrase)> {
         let (step_us, zone) = (self.step.0, self.zone.unwrap_or(Zone::UTC));
         if step_us % DAY_US != 0 {
             let first = times.first_total(events, step_us).filter(|first| first % step_us != 0)?;
@@ -191,42 +193,53 @@ impl Steps {
         };
         match (begins_week(self.zone), begins_week(Some(zone))) {
             (true, _) => None,
-            (false, true) => {
-                Some((first, "`lineate apply --upgrade` lets its weeks begin on Monday".to_owned()))
-            }
+            (false, true) => Some((
+                first,
+                phrase!(
+                    "{apply_upgrade} lets its weeks begin on Monday";
+                    apply_upgrade = Action::apply_upgrade()
+                ),
+            )),
             (false, false) => Some((first, with_shorter_step(WEEK_US, DAY_US))),
         }
     }
 
     /// How the steps get the days of the totals.
-    fn with_zone_of_days(&self, events: &ViewDefinition, times: &RoundTimes, first: i64) -> String {
-        let upgrade = if self.revision.steps_follow_calendar() { "" } else { " with `--upgrade`" };
+    fn with_zone_of_days(&self, events: &ViewDefinition, times: &RoundTimes, first: i64) -> Phrase {
+        let upgrade = match self.revision.steps_follow_calendar() {
+            true => Phrase::default(),
+            false => phrase!(" with {upgrade}"; upgrade = Action::option_upgrade()),
+        };
         let name = &events.name;
         if times.begin_days_in(Zone::of(events)) {
-            return format!("apply it again{upgrade}, so that it follows the `time_zone` of `{name}`");
+            return phrase!(
+                "apply it again{upgrade}, so that it follows the `time_zone` of `{name}`";
+                upgrade = upgrade
+            );
         }
         if times.begin_days_in(Zone::UTC) {
-            return format!(
+            return phrase!(
                 "for days of UTC, remove the `time_zone` of `{name}` and apply both views; for local days, load plain dates"
             );
         }
         // Offsets range from -11:45 to +12:00 here. A greater one has the same days as one of these.
         let ahead_us = 12 * HOUR_US - (first % DAY_US + 12 * HOUR_US).rem_euclid(DAY_US);
         let (sign, minutes) = (if ahead_us < 0 { '-' } else { '+' }, ahead_us.abs() / MINUTE_US);
-        format!(
+        phrase!(
             "that is midnight at {sign}{:02}:{:02}, so name the zone of these days in `{name}`, as in `files: {{time_zone: \
              Europe/Berlin}}`, and apply both views{upgrade}",
             minutes / 60,
-            minutes % 60
+            minutes % 60;
+            upgrade = upgrade
         )
     }
 }
 
 /// With a step that the totals begin at, an offset for the rest of their period makes a window move when a total is complete.
-fn with_shorter_step(period_us: i64, shorter_us: i64) -> String {
-    format!(
-        "write `step: {}`, and add {} to the `offset`",
-        DurationUs(shorter_us),
-        DurationUs(period_us - shorter_us)
+fn with_shorter_step(period_us: i64, shorter_us: i64) -> Phrase {
+    phrase!(
+        "write {step}, and add {} to the `offset`",
+        DurationUs(period_us - shorter_us);
+        step = Action::define("step", DurationUs(shorter_us))
     )
 }

@@ -10,7 +10,6 @@ use lineate_bulk::{
     BatchOutcome, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck, Screen,
     StagedLoad, WrittenLoad, WrittenRows,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::{
     Cancellation, ErasedKeys, Replica,
     read::{MatchedValues, RowRange, ValueFiles, ViewRows},
@@ -22,7 +21,8 @@ use lineate_state::{
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
-    Action, EventIdentity, Feature, Problem, TimestampUs, VersionedName, ViewDefinition, limits, phrase,
+    Action, EventIdentity, Feature, Notice, NoticeCode, Problem, TimestampUs, VersionedName, ViewDefinition,
+    limits, phrase,
 };
 use tokio::task::spawn_blocking;
 
@@ -183,12 +183,11 @@ impl ValueFill {
         let mut notices = Vec::new();
         // A complete export has the last values of the old features, which must not get into earlier versions.
         if view.identity.is_some() && features.iter().any(is_added) {
-            notices.extend(features.iter().filter(|feature| !is_added(feature)).map(|feature| Notice {
-                kind: NoticeKind::Ignored,
-                file: String::new(),
-                column: feature.name.to_string(),
-                message: "not a new feature, so the events keep their values; to set it, fill it without new features".to_owned(),
-                rows: 0,
+            notices.extend(features.iter().filter(|feature| !is_added(feature)).map(|feature| {
+                Notice::new(
+                NoticeCode::ColumnIgnored,
+                "not a new feature, so the events keep their values; to set it, fill it without new features",
+            ).in_column(feature.name.to_string())
             }));
             features.retain(is_added);
         }
@@ -285,8 +284,12 @@ impl ValueFill {
         // Without the stopped copies, the others could hide later versions or other events.
         let has_ids = view.features.iter().any(|feature| is_id(view, feature));
         if has_ids || (view.known_after().is_some() && has_ties(&copies.judged, schema)?) {
-            let broken: Vec<String> =
-                sink.writer.notices_of_rules("").into_iter().map(|notice| notice.message).collect();
+            let broken: Vec<String> = sink
+                .writer
+                .notices_of_rules("")
+                .into_iter()
+                .map(|notice| notice.message.to_string())
+                .collect();
             return Err(Error::Invalid(format!(
                 "nothing was filled, because the rules of {view} would stop some of the rows ({}); correct the values, or \
                  leave out these rows",

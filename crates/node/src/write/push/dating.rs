@@ -2,7 +2,6 @@
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
-use lineate_intake::{Intake, Notice};
 use lineate_replica::{
     Replica,
     queued_events::QueuedPush,
@@ -10,7 +9,7 @@ use lineate_replica::{
 };
 use lineate_segment::schema::ViewSchema;
 use lineate_state::PreparedWrite;
-use lineate_types::{TimestampUs, ViewDefinition, ViewId, limits};
+use lineate_types::{Notice, NoticeCode, TimestampUs, ViewDefinition, ViewId, limits};
 use tokio::time::{Duration, sleep};
 
 use super::{Part, Pusher, Target, part};
@@ -38,7 +37,7 @@ impl DatedPush {
     /// Waits until a lookup returns the dated rows, and adds the notices about them.
     pub(super) async fn finish(self, is_repeated: bool, notices: &mut Vec<Notice>) {
         self.queued.finish();
-        notices.retain(|notice| self.counts_from.is_some() || notice.message != Intake::STATED_DELAY);
+        notices.retain(|notice| self.counts_from.is_some() || notice.code != NoticeCode::StatedDelay);
         notices.extend(self.notices.into_iter().filter(|_| !is_repeated));
         let ahead_us =
             self.counts_from.map_or(0, |time| time.0.saturating_sub(self.replica.commands.now().0));

@@ -12,20 +12,18 @@ use arrow::{
     array::{Array, AsArray, RecordBatch, TimestampMicrosecondArray},
     datatypes::TimestampMicrosecondType,
 };
-use lineate_intake::{Intake, Notice, NoticeKind};
+use lineate_intake::Intake;
 use lineate_replica::{
     Replica,
     read::{ViewRows, WantedRows},
 };
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
-use lineate_types::{EntityKey, TimestampUs, ViewDefinition, limits};
+use lineate_types::{Action, EntityKey, Notice, NoticeCode, TimestampUs, ViewDefinition, limits, phrase};
 use tokio::task::spawn_blocking;
 
 use super::{InputRows, Pusher, Target, canonical, first_rows::keys_of};
 use crate::{Result, work::low_priority::spawn_computation, write::earlier_version::EarlierVersion};
 
-const LEFT_OUT: &str = "`event_time` is left out of rows that are edited copies of stored ones, so they count from now on; to \
-                        change earlier labels, load the rows, or push them with `--column event_time=event_time`";
 const KEPT: &str = "rows that state their `event_time` also change earlier labels; if they should count from now on, push them without \
                     that column instead";
 
@@ -106,15 +104,16 @@ impl EditedRows {
     ) -> Self {
         let is_edited: Vec<bool> = stated.iter().map(|(key, _)| edited_keys.contains(key)).collect();
         let has_earlier = stated.iter().any(|(key, time)| *time < received && !edited_keys.contains(key));
-        let notice = |kind, message: &str| Notice {
-            kind,
-            file: String::new(),
-            column: String::new(),
-            message: message.to_owned(),
-            rows: 0,
-        };
-        let left_out = (!edited_keys.is_empty()).then(|| notice(NoticeKind::Converted, LEFT_OUT));
-        let kept = has_earlier.then(|| notice(NoticeKind::Replaced, KEPT));
+
+        let left_out = (!edited_keys.is_empty()).then(|| {
+            let message = phrase!(
+                "`event_time` is left out of rows that are edited copies of stored ones, so they count from now on; to change earlier \
+                 labels, load the rows, or push them with {mapping}";
+                mapping = Action::name_column("event_time", "event_time")
+            );
+            Notice::new(NoticeCode::CountsFromNow, message)
+        });
+        let kept = has_earlier.then(|| Notice::new(NoticeCode::ChangesPast, KEPT));
         Self { is_edited, notices: left_out.into_iter().chain(kept).collect() }
     }
 

@@ -11,7 +11,6 @@
 use std::{collections::BTreeSet, iter::repeat_n, ops::Range, sync::Arc};
 
 use arrow::{array::RecordBatch, buffer::BooleanBuffer, compute::concat_batches};
-use lineate_intake::{Notice, NoticeKind};
 use lineate_replica::{
     Replica,
     read::{ViewRows, WantedRows},
@@ -26,7 +25,9 @@ use lineate_state::{
     PreparedPart, PreparedWrite, codec,
     command::{Command, Request, Write},
 };
-use lineate_types::{EntityKey, HistoryId, Requester, TimestampUs, ViewDefinition, limits};
+use lineate_types::{
+    EntityKey, HistoryId, Notice, NoticeCode, Requester, TimestampUs, ViewDefinition, limits,
+};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
@@ -224,7 +225,7 @@ fn notice(view: &ViewDefinition, held: &ViewDefinition, rows: usize) -> Notice {
         "only the first row of an id counts in `{}`, so rows whose id was logged before are held in `{}`",
         view.name, held.name
     );
-    Notice { kind: NoticeKind::Held, file: String::new(), column: String::new(), message, rows: rows as u64 }
+    Notice::new(NoticeCode::RowsHeld, message).with_rows(rows as u64)
 }
 
 #[cfg(test)]

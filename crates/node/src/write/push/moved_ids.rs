@@ -6,15 +6,13 @@ use std::{
 };
 
 use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
-use lineate_intake::Notice;
 use lineate_replica::read::dating::has_moved_ids;
 use lineate_segment::segment::TimeRange;
 use lineate_state::PreparedWrite;
-use lineate_types::{DurationUs, EventIdentity, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, Notice, NoticeCode, TimestampUs};
 use tokio::task::spawn_blocking;
 
 use super::Pusher;
-use crate::write::backfills::replaced;
 
 /// A batch that begins with a younger event is not sampled.
 const LATE: DurationUs = DurationUs(60_000_000);
@@ -66,6 +64,6 @@ impl Pusher {
         *self.replica.event_turns.next_samples.lock().get_mut(&self.history)? += further_pause;
         let message = "most of these ids are stored already with another event time, so their events now count twice; if the times were \
                        corrected, declare `unique_ids: true` on the view, and send the rows again";
-        has_moved.then(|| replaced(message.to_owned()))
+        has_moved.then(|| Notice::new(NoticeCode::MovedIds, message))
     }
 }

@@ -115,7 +115,7 @@ async fn text_that_is_read_as_an_integer_and_the_index_0_get_a_warning() {
     ] {
         let warnings = compile(sql, &columns).expect(sql).expression.review().warnings;
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{sql}: {warnings:?}");
-        assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{sql}");
+        assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.message.contains(part)), "{sql}");
     }
 }
 
@@ -139,7 +139,7 @@ async fn a_product_without_room_gets_a_warning_whose_cast_helps() {
         let warnings = compiled.expression.review().warnings;
         let advice = "`CAST(CAST(a AS DECIMAL(76, 18)) * b AS DECIMAL(38, 18))`";
         assert_eq!(warnings.len(), usize::from(is_warned), "{sql}: {warnings:?}");
-        assert!(warnings.iter().all(|warning| warning.contains(advice)), "{warnings:?}");
+        assert!(warnings.iter().all(|warning| warning.message.contains(advice)), "{warnings:?}");
     }
 }
 

@@ -9,9 +9,8 @@ use arrow::{
     datatypes::{DataType as ArrowType, Field, Int32Type, Int64Type, Schema, SchemaRef},
 };
 use lineate_aggregate::Input;
-use lineate_intake::Notice;
 use lineate_segment::schema::{arrow_field, arrow_type};
-use lineate_types::{BucketValue, EventExpression, Name, ViewDefinition};
+use lineate_types::{BucketValue, EventExpression, Name, Notice, ViewDefinition};
 
 use crate::{
     Error, Result,

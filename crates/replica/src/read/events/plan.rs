@@ -14,7 +14,7 @@ use lineate_segment::{
     versions::{Ranking, id_fields},
 };
 use lineate_state::catalog::Catalog;
-use lineate_types::{EventExpression, Name, ViewDefinition};
+use lineate_types::{EventExpression, Name, Notice, ViewDefinition};
 
 use super::inputs::EventInputs;
 use crate::{Error, Result, expressions::CompileExpression};
@@ -110,7 +110,7 @@ impl EventPlan {
         self.ranking.window_key(stored, &visibility.corrections)
     }
 
-    pub(crate) fn failures(&self) -> impl Iterator<Item = lineate_intake::Notice> {
+    pub(crate) fn failures(&self) -> impl Iterator<Item = Notice> {
         self.inputs.failures()
     }
 

@@ -11,7 +11,6 @@ use arrow::{
     compute::filter_record_batch,
     datatypes::TimestampMicrosecondType,
 };
-use lineate_intake::{Notice, NoticeKind};
 use lineate_segment::{
     run::EncodedKeys,
     schema::{COMMIT_TIME_COLUMN, ViewSchema},
@@ -20,7 +19,7 @@ use lineate_state::{
     catalog::Catalog,
     rows::{ErasedKey, ExclusionState, KeyTags, RowErasure, RowErasures},
 };
-use lineate_types::{EventIdentity, Hash, Name, TimestampUs, ViewDefinition};
+use lineate_types::{EventIdentity, Hash, Name, Notice, NoticeCode, TimestampUs, ViewDefinition};
 
 use crate::{
     Result,
@@ -250,7 +249,7 @@ impl ErasedEntities {
     pub fn notice(&self, view: &ViewDefinition, file: &str, rows: u64) -> Option<Notice> {
         let mut notice = notice_of_erased(file, rows)?;
         if !self.foreign_keys.is_empty() && matches!(view.identity, Some(EventIdentity::Columns(_))) {
-            notice.message.push_str(
+            notice.message.push(
                 "; if one moves an event to an erased second key, the earlier version still counts, so delete that event",
             );
         }
@@ -365,12 +364,13 @@ impl ErasedEntities {
 
 /// Says how many rows of a file were left out because of erasures; `None` if none were.
 pub fn notice_of_erased(file: &str, rows: u64) -> Option<Notice> {
-    (rows > 0).then(|| Notice {
-        kind: NoticeKind::Removed,
-        file: file.to_owned(),
-        column: String::new(),
-        // The same for each batch of a push, so that clients can add up the rows.
-        message: "rows were left out, because those of these entities up to this time were erased".to_owned(),
-        rows,
+    // The message is the same for each batch of a push, so that clients can add up the rows.
+    (rows > 0).then(|| {
+        Notice::new(
+            NoticeCode::Erased,
+            "rows were left out, because those of these entities up to this time were erased",
+        )
+        .in_file(file)
+        .with_rows(rows)
     })
 }

@@ -5,7 +5,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use lineate_intake::{Notice, NoticeKind};
 use lineate_ledger::record::Kind;
 use lineate_node::{
     WithdrawnFile,
@@ -21,7 +20,9 @@ use lineate_state::{
     command::{LoadKind, WithdrawnRows},
     meta::{LoadState, Meta, Withdrawal},
 };
-use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, TimestampUs, ViewDefinition, phrase,
+};
 
 use crate::{App, Result, lineage, messages};
 
@@ -71,7 +72,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let reached: Vec<Hash> = reached.chain(services.iter().copied()).collect();
     notices.extend(doubts(&meta, &impact, reached.iter().copied()));
     let mut left_out = hidden.borrow().len() as u64;
-    notices.extend((left_out > 0).then(|| notice(NoticeKind::Unknown, lineage::HIDDEN.to_owned())));
+    notices.extend((left_out > 0).then(|| Notice::new(NoticeCode::IncompleteImpact, lineage::HIDDEN)));
     let datasets = meta.datasets().filter(|dataset| is_kept(&dataset.record));
     let models = meta.models().filter(|model| is_kept(&model.record)).map(|model| Model {
         model: title(&model.record),
@@ -165,16 +166,16 @@ pub(super) fn of_file(mut report: WithdrawalReport, file: &WithdrawnFile) -> Wit
     let mut notices: Vec<Notice> = Vec::new();
     if file.has_other_files && report.record.is_empty() {
         let message = "the other files of this load will stay, as a new load";
-        notices.push(notice(NoticeKind::Replaced, message.to_owned()));
+        notices.push(Notice::new(NoticeCode::OtherFilesStay, message));
     }
     if file.has_other_files && !file.has_created_time {
         let message = "the view has no created time, so training sets and lookups in mode known refuse the times between the load and \
                        this withdrawal; the default mode and mode served answer for them";
-        notices.push(notice(NoticeKind::Replaced, message.to_owned()));
+        notices.push(Notice::new(NoticeCode::GapInKnownTimes, message));
     }
     if file.has_other_files && report.datasets.len() + report.models.len() + report.computed.len() > 0 {
         let message = "the lineage follows whole loads, so these lists and the gates also count what has only read the other files";
-        notices.push(notice(NoticeKind::Unknown, message.to_owned()));
+        notices.push(Notice::new(NoticeCode::IncompleteImpact, message));
     }
     report.notices.extend(messages::notices(notices));
     report.title = format!("{} of {}", file.path, report.title);
@@ -195,7 +196,10 @@ fn remaining_files(meta: &Meta, withdrawal: &Withdrawal) -> Option<Notice> {
         (id, load) = (next, rest);
     }
     (id != first).then(|| {
-        notice(NoticeKind::Replaced, format!("the other files of this load stay, as load:l{}", id.0))
+        Notice::new(
+            NoticeCode::OtherFilesStay,
+            format!("the other files of this load stay, as load:l{}", id.0),
+        )
     })
 }
 
@@ -267,7 +271,10 @@ fn doubts(meta: &Meta, impact: &Impact, records: impl Iterator<Item = Hash>) -> 
     let message = |(doubt, mut titles): (Doubt, Vec<String>)| {
         let others = titles.split_off(titles.len().min(NAMED)).len();
         titles.extend((others > 0).then(|| format!("and {others} more")));
-        notice(NoticeKind::Unknown, format!("only possibly affected, because {doubt}: {}", titles.join(", ")))
+        Notice::new(
+            NoticeCode::IncompleteImpact,
+            format!("only possibly affected, because {doubt}: {}", titles.join(", ")),
+        )
     };
     titles.into_iter().map(message).collect()
 }
@@ -359,22 +366,23 @@ fn outdated_refreshes(meta: &Meta, loads: &[(LoadId, &LoadState)]) -> Vec<Notice
     let projects: BTreeSet<&Name> =
         views.filter(|view| view.derived().is_some()).map(|view| &view.project).collect();
     let message = |project| {
-        format!(
-            "derived views keep what they computed from these rows; to replace all those refreshes at once, run `lineate refresh --outdated --project {project}`"
+        phrase!(
+            "derived views keep what they computed from these rows; to replace all those refreshes at once, run {refresh_outdated_in}";
+            refresh_outdated_in = Action::refresh_outdated_in(project)
         )
     };
-    projects.into_iter().map(|project| notice(NoticeKind::Replaced, message(project))).collect()
+    projects.into_iter().map(|project| Notice::new(NoticeCode::OutdatedRefreshes, message(project))).collect()
 }
 
 /// Says that the source of a view will write the rows again.
 fn reread_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
     meta.catalog().source(&view.project, &view.name).filter(|source| source.rereads_table())?;
-    let message = format!(
+    let message = phrase!(
         "the source of {view} reads all of its rows again, so those that it still has will return; correct them there, or run \
-         `lineate source pause {}/{}`",
-        view.project, view.name
+         {pause_source}";
+        pause_source = Action::pause_source(format!("{}/{}", view.project, view.name))
     );
-    Some(notice(NoticeKind::Replaced, message))
+    Some(Notice::new(NoticeCode::WithdrawnRowsReturn, message))
 }
 
 /// Says that a retention has removed rows that might win again.
@@ -395,7 +403,7 @@ fn removed_rows(app: &App, view: &ViewDefinition, withdrawal: &Withdrawal) -> Op
     let message = format!(
         "the retention of {view} has removed its rows from before {before}, so these do not win again; load them again if you need them"
     );
-    Some(notice(NoticeKind::Removed, message))
+    Some(Notice::new(NoticeCode::RemovedByRetention, message))
 }
 
 /// Says that a fill may have left out rows of an earlier version for those that are withdrawn.
@@ -407,11 +415,11 @@ fn unfilled_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
     };
     let can_be_filled = view.identity.is_none() && view.derived().is_none();
     (can_be_filled && meta.catalog().views().any(is_earlier)).then(|| {
-        let message = format!(
-            "if you have filled {view}, run `lineate fill {}/{view}` again afterwards: it leaves out rows whose keys and times are there",
-            view.project
+        let message = phrase!(
+            "if you have filled {view}, run {fill} again afterwards: it leaves out rows whose keys and times are there";
+            fill = Action::fill(format!("{}/{view}", view.project))
         );
-        notice(NoticeKind::Replaced, message)
+        Notice::new(NoticeCode::FillAgain, message)
     })
 }
 
@@ -419,13 +427,22 @@ fn unfilled_rows(meta: &Meta, view: &ViewDefinition) -> Option<Notice> {
 fn copied_rows(meta: &Meta, id: LoadId, load: &LoadState) -> Option<Notice> {
     let view = meta.catalog().view_by_id(load.view).filter(|_| load.kind().fills_values())?;
     let has_source = meta.catalog().source(&view.project, &view.name).is_some();
-    let of_replay = if has_source { ", or `lineate source replay` if it was a replay" } else { "" };
-    let message = format!(
+    let of_replay = if has_source {
+        phrase!(
+            ", or {replay_source} if it was a replay";
+            replay_source = Action::command_replay_source()
+        )
+    } else {
+        Phrase::default()
+    };
+    let message = phrase!(
         "load:l{} has filled values into copies of rows of {view}, so the view can still answer with the withdrawn values; withdraw \
-         that load, too, and then run `lineate fill {}/{view} --values` with its files again{of_replay}",
-        id.0, view.project
+         that load, too, and then run {fill_values_again} with its files again{of_replay}",
+        id.0;
+        fill_values_again = Action::fill_values_again(format!("{}/{view}", view.project)),
+        of_replay = of_replay
     );
-    Some(notice(NoticeKind::Replaced, message))
+    Some(Notice::new(NoticeCode::WithdrawnRowsReturn, message))
 }
 
 /// Says that the load of a replay takes the rows along that it has rewritten.
@@ -433,9 +450,5 @@ fn rewritten_rows(meta: &Meta, withdrawal: &Withdrawal) -> Option<Notice> {
     let WithdrawnRows::Load(id) = withdrawal.rows else { return None };
     let message = "this does not undo the replay: the loads and pushes that it has rewritten are withdrawn with it, and another replay \
                    only brings back what the source still has; to undo it, apply the earlier definition and replay again instead";
-    (!meta.rewrites_in(id).is_empty()).then(|| notice(NoticeKind::Replaced, message.to_owned()))
-}
-
-fn notice(kind: NoticeKind, message: String) -> Notice {
-    Notice { kind, file: String::new(), column: String::new(), message, rows: 0 }
+    (!meta.rewrites_in(id).is_empty()).then(|| Notice::new(NoticeCode::ReplayNotUndone, message))
 }

@@ -15,7 +15,7 @@ use lineate_node::{
 use lineate_replica::ErasedEntities;
 use lineate_segment::schema::ViewSchema;
 use lineate_state::catalog::sources::Changes;
-use lineate_types::TimestampUs;
+use lineate_types::{HasKind, TimestampUs};
 
 use super::{Converted, Converter, rejection};
 use crate::messages::{
@@ -102,7 +102,7 @@ impl Converter {
             for (at, envelope) in messages.envelopes.iter().enumerate() {
                 let rows = self.read(&mut reader, (&messages.content, columns.as_ref()), at, envelope);
                 let rows = rows.unwrap_or_else(|error| {
-                    errors.insert(first + at, error.to_string());
+                    errors.insert(first + at, error.phrase().in_view().to_string());
                     Vec::new()
                 });
                 for ChangedRow { json, change } in rows {

@@ -79,7 +79,7 @@ impl Planner<'_> {
             ..events.clone()
         };
         self.add_aggregates(view, &events, has_new_copy);
-        self.warn(about_steps, None);
+        self.warn(about_steps);
         Ok(())
     }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use lineate_types::{
-    Computation, DataType, Derived, DerivedInput, DurationUs, EntityDefinition, Feature, Name, NodeKind,
-    Schedule, TimestampUs, VersionedName, ViewDefinition, limits,
+    Action, Computation, DataType, Derived, DerivedInput, DurationUs, EntityDefinition, Feature, Name,
+    NodeKind, Phrase, Schedule, TimestampUs, VersionedName, ViewDefinition, limits, phrase,
 };
 
 use super::{
-    ChangeKind, Planner, check_limit,
+    ChangeKind, Planner, check_limit, doubt,
     queries::cycle,
     summary,
     view::duration,
@@ -37,8 +37,7 @@ impl Planner<'_> {
         let Some(present) = versions.last().copied() else {
             let inputs = self.input_names(&view);
             let summary = format!("{}, from {inputs}", summary(&view));
-            let breaks = vec![starts_empty(&view)];
-            self.add_derived(ChangeKind::New, view, vec![summary], breaks);
+            self.add_derived(ChangeKind::New, view, vec![summary], Vec::new());
             return Ok(());
         };
         if self.is_unchanged(present, &view) {
@@ -49,14 +48,11 @@ impl Planner<'_> {
         let view = match versions.iter().rfind(|earlier| self.has_same_rows(earlier, &view)) {
             Some(earlier) => {
                 if earlier.history != present.history {
-                    breaks.insert(0, format!("{view} has the rows of {earlier} again"));
+                    breaks.insert(0, phrase!("{view} has the rows of {earlier} again"));
                 }
                 ViewDefinition { history: earlier.history, ..view }
             }
-            None => {
-                breaks.insert(0, starts_empty(&view));
-                view
-            }
+            None => view,
         };
         breaks.extend(retention::delayed_by(&self.catalog, &view));
         self.add_derived(ChangeKind::Changed, view, details, breaks);
@@ -179,18 +175,29 @@ impl Planner<'_> {
         kind: ChangeKind,
         view: ViewDefinition,
         mut details: Vec<String>,
-        breaks: Vec<String>,
+        mut breaks: Vec<Phrase>,
     ) {
         details.extend(view.ttl.and_then(surprising_ttl));
+        // A version that returns to earlier rows shares their history.
+        let versions = self.catalog.view_versions(&view.project, &view.name);
+        let is_empty = versions.iter().all(|earlier| earlier.history != view.history);
+        if is_empty {
+            breaks.insert(0, starts_empty(&view));
+        }
+        self.push_change(kind, "view", view.to_string(), details, breaks);
+        if is_empty && let Some(change) = self.changes.last_mut() {
+            change.lacks_rows = true;
+            change.next_step = Some(Action::refresh(&view.name));
+        }
+
         if let Some((ttl, schedule)) = view.ttl.zip(schedule_of(&view))
             && ttl <= schedule.every
         {
-            details.push(format!(
-                "warning: rows expire after {ttl}, before the next refresh is done; choose a `ttl` of more than {}",
+            self.warn([doubt(format!(
+                "rows expire after {ttl}, before the next refresh is done; choose a `ttl` of more than {}",
                 schedule.every
-            ));
+            ))]);
         }
-        self.push_change(kind, "view", view.to_string(), details, breaks);
         self.insert_view(view);
     }
 }
@@ -199,12 +206,12 @@ fn schedule_of(view: &ViewDefinition) -> Option<Schedule> {
     view.derived()?.schedule
 }
 
-fn starts_empty(view: &ViewDefinition) -> String {
+fn starts_empty(view: &ViewDefinition) -> Phrase {
     let by_server = schedule_of(view).map(|schedule| format!(", as a server does {schedule}"));
-    format!(
-        "{view} starts empty: `lineate refresh {}` computes its rows{}",
-        view.name,
-        by_server.unwrap_or_default()
+    phrase!(
+        "{view} starts empty: {refresh} computes its rows{}",
+        by_server.unwrap_or_default();
+        refresh = Action::refresh(&view.name)
     )
 }
 

@@ -2,7 +2,7 @@
 
 use lineate_types::{DataType, EntityDefinition, KeyColumn, KeyType, Name, limits};
 
-use super::{Change, ChangeKind, Planner, check_limit, check_unique};
+use super::{ChangeKind, Planner, check_limit, check_unique};
 use crate::{Error, catalog::authored};
 
 /// The entity of views that name none. It has no keys, and is defined with the first of them.
@@ -65,13 +65,7 @@ impl Planner<'_> {
         if authored.description.is_some() || authored.keys.iter().any(|key| key.description.is_some()) {
             details.push("the descriptions of an entity and its keys are not stored".into());
         }
-        self.changes.push(Change {
-            kind,
-            what: "entity",
-            name: entity.name.to_string(),
-            details,
-            breaks: vec![],
-        });
+        self.push_change(kind, "entity", entity.name.to_string(), details, vec![]);
         if kind == ChangeKind::New {
             self.catalog.insert_entity(entity.clone());
             self.resolved.entities.push(entity);

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    Aggregate, AggregateFunction, EventIdentity, HistoryId, Pooling, ServiceDefinition, ServiceFeature,
+    Aggregate, AggregateFunction, EventIdentity, HistoryId, Notice, Pooling, ServiceDefinition,
+    ServiceFeature,
 };
 
+use super::doubt;
 use crate::catalog::Catalog;
 
 /// The most lists of one expression that are compared with each other.
@@ -27,7 +29,7 @@ pub(super) fn hidden_by_deletions(
     catalog: &Catalog,
     service: &ServiceDefinition,
     present: Option<&ServiceDefinition>,
-) -> Vec<String> {
+) -> Vec<Notice> {
     let known = present.map(|present| deletable_events(catalog, present)).unwrap_or_default();
     let warning = |name: &str| {
         format!(
@@ -35,7 +37,7 @@ pub(super) fn hidden_by_deletions(
              latest event that remains, aggregate `last_k` with `k: 1` and `nulls: keep`"
         )
     };
-    deletable_events(catalog, service).difference(&known).copied().map(warning).collect()
+    deletable_events(catalog, service).difference(&known).copied().map(warning).map(doubt).collect()
 }
 
 /// The names of the views of events that a service reads without aggregating them.
@@ -47,7 +49,7 @@ fn deletable_events<'a>(catalog: &'a Catalog, service: &ServiceDefinition) -> BT
 }
 
 /// Returns a warning for each on-demand feature that combines lists of the same events, which skip different ones.
-pub(super) fn misaligned_lists(catalog: &Catalog, service: &ServiceDefinition) -> Vec<String> {
+pub(super) fn misaligned_lists(catalog: &Catalog, service: &ServiceDefinition) -> Vec<Notice> {
     // For each column, the lists that it is computed from.
     let mut lists_of: BTreeMap<String, Vec<EventList<'_>>> = BTreeMap::new();
     for feature in &service.features {
@@ -72,7 +74,7 @@ pub(super) fn misaligned_lists(catalog: &Catalog, service: &ServiceDefinition) -
             lists_of.insert(computed.name.to_string(), lists);
         }
     }
-    warnings
+    warnings.into_iter().map(doubt).collect()
 }
 
 impl<'a> EventList<'a> {

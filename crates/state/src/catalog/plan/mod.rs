@@ -22,8 +22,8 @@ use std::{
 };
 
 use lineate_types::{
-    DataType, EntityDefinition, KeyType, Name, NodeKind, Revision, ServiceDefinition, ServiceFeature,
-    ViewDefinition,
+    Action, DataType, EntityDefinition, KeyType, Name, NodeKind, Notice, NoticeCode, Phrase, Revision,
+    ServiceDefinition, ServiceFeature, ViewDefinition,
 };
 use minicbor::{Decode, Encode};
 
@@ -203,8 +203,16 @@ pub struct Change {
     pub name: String,
     /// The differences, as text.
     pub details: Vec<String>,
+    /// Those details that are no news, such as the expressions that a changed service keeps.
+    pub background: Vec<String>,
+    /// What may be wrong with the definition, even if it is unchanged, and what can be done about earlier rows.
+    pub notices: Vec<Notice>,
     /// The effects on rows and on dependent services, as text.
-    pub breaks: Vec<String>,
+    pub breaks: Vec<Phrase>,
+    /// Whether a view lacks rows that its previous version has, or that a refresh has yet to compute.
+    pub lacks_rows: bool,
+    /// What brings the rows of a view that starts empty, if anything does.
+    pub next_step: Option<Action>,
 }
 
 /// Whether a definition is new, changed or unchanged.
@@ -418,16 +426,19 @@ impl Planner<'_> {
     fn review_view(&mut self, name: &Name) {
         let Some(view) = self.catalog.view_versions(&self.project, name).pop() else { return };
         let reviewer = self.reviewer();
-        self.warn(reviewer.doubts_about_view(view), reviewer.outdated_view(view));
+        self.warn(reviewer.doubts_about_view(view).into_iter().chain(reviewer.outdated_view(view)));
     }
 
     /// Adds warnings to the last change.
-    fn warn(&mut self, doubts: Vec<String>, outdated: Option<String>) {
+    fn warn(&mut self, warnings: impl IntoIterator<Item = Notice>) {
         if let Some(change) = self.changes.last_mut() {
-            change
-                .details
-                .extend(doubts.into_iter().chain(outdated).map(|warning| format!("warning: {warning}")));
+            change.notices.extend(warnings);
         }
+    }
+
+    /// The change of a view that is planned already. `view` is its name with its version.
+    fn change_of(&mut self, view: &str) -> Option<&mut Change> {
+        self.changes.get_mut(*self.view_changes.get(view)?)
     }
 
     fn insert_view(&mut self, view: ViewDefinition) {
@@ -441,12 +452,22 @@ impl Planner<'_> {
         what: &'static str,
         name: String,
         details: Vec<String>,
-        breaks: Vec<String>,
+        breaks: Vec<Phrase>,
     ) {
         if what == "view" {
             self.view_changes.insert(name.clone(), self.changes.len());
         }
-        self.changes.push(Change { kind, what, name, details, breaks });
+        self.changes.push(Change {
+            kind,
+            what,
+            name,
+            details,
+            background: Vec::new(),
+            notices: Vec::new(),
+            breaks,
+            lacks_rows: false,
+            next_step: None,
+        });
     }
 
     fn note(
@@ -506,4 +527,9 @@ pub(super) fn check_limit(what: &str, count: usize, most: usize) -> Result<(), E
         return Err(Error::Invalid(format!("{count} {what}; at most {most} are allowed")));
     }
     Ok(())
+}
+
+/// A warning that a definition may not do what its author wants.
+pub(super) fn doubt(message: impl Into<Phrase>) -> Notice {
+    Notice::new(NoticeCode::DoubtfulDefinition, message)
 }

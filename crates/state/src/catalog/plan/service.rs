@@ -83,11 +83,16 @@ impl Planner<'_> {
             if kind == ChangeKind::Unchanged && !accepted.is_empty() { ChangeKind::Changed } else { kind };
         details.extend(accepted);
         self.push_change(shown, "service", service.to_string(), details, vec![]);
+        if let Some((change, present)) = self.changes.last_mut().zip(present.as_ref()) {
+            change.background = on_demand::describe_kept(present, &service);
+        }
         let reviewer = self.reviewer();
-        self.warn(reviewer.doubts_about_service(&service), reviewer.outdated_service(&service));
-        self.warn(event_warnings::misaligned_lists(&self.catalog, &service), None);
+        self.warn(
+            reviewer.doubts_about_service(&service).into_iter().chain(reviewer.outdated_service(&service)),
+        );
+        self.warn(event_warnings::misaligned_lists(&self.catalog, &service));
         if kind != ChangeKind::Unchanged {
-            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service, present.as_ref()), None);
+            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service, present.as_ref()));
             self.catalog.insert_service(service.clone());
             self.resolved.services.push(service);
         }

@@ -1,8 +1,8 @@
 //! Plans the source of a view, and the view for its rejected messages.
 
-use lineate_types::{Action, EventIdentity, Phrase, Problem, ViewDefinition, phrase};
+use lineate_types::{Action, EventIdentity, Notice, NoticeCode, Phrase, Problem, ViewDefinition, phrase};
 
-use super::{ChangeKind, Planner, source_changes};
+use super::{ChangeKind, Planner, doubt, source_changes};
 use crate::{
     Error,
     catalog::{
@@ -32,19 +32,21 @@ impl Planner<'_> {
             let of_conditions = self.warning_about_conditions(&source);
             let of_changes = source_changes::warnings(view, &source, written.known.is_some());
             let outdated = source.stores_whole_snapshots().then(|| {
-                "each period stores all rows again, even unchanged ones; `lineate apply --upgrade` makes it store only the \
-                 differences"
-                    .to_owned()
+                let message = phrase!(
+                    "each period stores all rows again, even unchanged ones; {upgrade} makes it store only the differences";
+                    upgrade = Action::apply_upgrade()
+                );
+                Notice::new(NoticeCode::Outdated, message)
             });
             let (kind, details) = self.set_watch(name, Some(Watch::Source(source)));
             let consequences = if kind == ChangeKind::Unchanged { Vec::new() } else { consequences };
             let details =
                 if kind == ChangeKind::New { details.into_iter().skip(1).collect() } else { details };
             self.push_change(kind, "source", shown, details, consequences);
-            self.warn(of_changes, outdated);
-            self.warn(warning.into_iter().chain(of_labels).chain(of_conditions).collect(), None);
+            self.warn(of_changes.into_iter().map(doubt).chain(outdated));
+            self.warn(warning.map(Phrase::from).into_iter().chain(of_labels).chain(of_conditions).map(doubt));
         } else if let (ChangeKind::Changed, details) = self.set_watch(name, None) {
-            let ends = "it is not read any more; its position stays, in case it is defined again".to_owned();
+            let ends = "it is not read any more; its position stays, in case it is defined again".into();
             self.push_change(ChangeKind::Changed, "source", view.name.to_string(), details, vec![ends]);
         }
         // Rejected messages outlive their source, and keep following the retention of the view.
@@ -54,7 +56,7 @@ impl Planner<'_> {
     }
 
     /// Says so if other conditions do not reach the rows that were read.
-    fn warning_about_conditions(&self, source: &Source) -> Option<String> {
+    fn warning_about_conditions(&self, source: &Source) -> Option<Phrase> {
         let earlier = self.before.source(&self.project, &source.view)?;
         if earlier.has_conditions_of(source)
             || source.mirrors_or_compares()
@@ -62,10 +64,10 @@ impl Planner<'_> {
         {
             return None;
         }
-        Some(format!(
-            "the new conditions only apply to what is read from now on; `lineate source replay {} --plan` shows what a replay would \
-             change in the earlier rows",
-            source.view
+        Some(phrase!(
+            "the new conditions only apply to what is read from now on; {plan_replay} shows what a replay would \
+             change in the earlier rows";
+            plan_replay = Action::plan_replay(&source.view)
         ))
     }
 
@@ -87,19 +89,17 @@ impl Planner<'_> {
             .features
             .iter()
             .filter(|feature| !stored.contains(&view.stored_column(feature.name.as_str())));
-        let position = self.view_changes.get(&view.to_string());
-        if let Some(change) = position.and_then(|position| self.changes.get_mut(*position)) {
-            let replay = format!("`lineate source replay {}`", view.name);
+        if let Some(change) = self.change_of(&view.to_string()) {
+            let replay = Action::replay_source(&view.name);
             if previous.history != view.history {
-                change
-                    .details
-                    .push(format!("{replay} reads what the source still has; if you `fill`, do that first"));
+                let message = phrase!("{replay} reads what the source still has; if you `fill`, do that first"; replay = replay);
+                change.notices.push(Notice::new(NoticeCode::ReplayPossible, message));
                 if source.mirrors_or_compares() {
-                    change.details.push(format!(
-                        "warning: to keep the past, run `lineate fill {}` now; if today's rows would take its place, the source feeds no \
-                         version until then",
-                        view.name
-                    ));
+                    change.notices.push(doubt(phrase!(
+                        "to keep the past, run {fill} now; if today's rows would take its place, the source feeds no \
+                         version until then";
+                        fill = Action::fill(&view.name)
+                    )));
                 }
                 return;
             }
@@ -114,14 +114,18 @@ impl Planner<'_> {
             if previous.files != view.files
                 || columns.any(|name| previous.source_of(name) != view.source_of(name))
             {
-                change.details.push(format!("earlier rows stay as they were read, until you run {replay}"));
+                let message =
+                    phrase!("earlier rows stay as they were read, until you run {replay}"; replay = &replay);
+                change.notices.push(Notice::new(NoticeCode::ReplayPossible, message));
             }
-            change.details.extend(added.map(|feature| {
-                format!(
-                    "warning: the source does not read earlier rows again, so `{}` is null in them until you run {replay}",
-                    feature.name
-                )
-            }));
+            for feature in added {
+                let message = phrase!(
+                    "the source does not read earlier rows again, so `{}` is null in them until you run {replay}",
+                    feature.name;
+                    replay = &replay
+                );
+                change.notices.push(Notice::new(NoticeCode::NullUntilReplay, message));
+            }
         }
     }
 
@@ -296,7 +300,7 @@ fn warning_about_updates(view: &ViewDefinition, source: &Source) -> Option<Strin
 }
 
 /// Warns if a source can replace or delete a row, and the view cannot say when that became known.
-fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Option<String> {
+fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Option<Phrase> {
     let event_time = name_in_data(view, &view.event_time);
     let can_change = match &source.origin {
         Origin::Table { cursor: Some(cursor), .. } => {
@@ -309,9 +313,11 @@ fn warning_about_earlier_labels(view: &ViewDefinition, source: &Source) -> Optio
     let keeps_past =
         view.created_time.is_some() || event_time == TIMESTAMP || view.identity == Some(EventIdentity::Row);
     (can_change && !keeps_past).then(|| {
-        "the view has no created time, so an update or deletion also alters labels from before it was made; if rows can change, add \
-         `created_time: known_at`"
-            .to_owned()
+        phrase!(
+            "the view has no created time, so an update or deletion also alters labels from before it was made; if rows can change, add \
+             {set_created_time}";
+            set_created_time = Action::define("created_time", "known_at")
+        )
     })
 }
 
@@ -326,7 +332,7 @@ fn names_last_change(column: &str) -> bool {
 }
 
 /// What a person may not expect of a source.
-fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
+fn consequences(view: &ViewDefinition, source: &Source) -> Vec<Phrase> {
     let sets_created_times = view.created_time.is_some() && view.known_after().is_none();
     let ranks_undated_lowest = view.identity.is_none() && !view.revision.ranks_undated_rows_by_commit();
     let corrections = (sets_created_times && ranks_undated_lowest && !source.reads_snapshots()).then_some(
@@ -375,6 +381,6 @@ fn consequences(view: &ViewDefinition, source: &Source) -> Vec<String> {
         .chain(of_origin)
         .chain(moved_events)
         .chain(other_writes)
-        .map(str::to_owned)
+        .map(Phrase::from)
         .collect()
 }

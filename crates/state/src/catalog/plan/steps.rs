@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use lineate_types::{
-    Action, Aggregate, DurationUs, Feature, KnownAfter, Name, Phrase, Problem, Revision, ViewDefinition,
-    Zone, phrase,
+    Action, Aggregate, DurationUs, Feature, KnownAfter, Name, Notice, Phrase, Problem, Revision,
+    ViewDefinition, Zone, phrase,
 };
 
-use super::Planner;
+use super::{Planner, doubt};
 use crate::{Error, catalog::revisions::has_other_steps};
 
 const HOUR_US: i64 = 3_600_000_000;
@@ -32,7 +32,7 @@ impl Planner<'_> {
         events: &ViewDefinition,
         features: &[Feature],
         aggregates: &[Aggregate],
-    ) -> Result<Vec<String>, Error> {
+    ) -> Result<Vec<Notice>, Error> {
         let (zone, revision) = (Zone::of(events), self.revision_of(view));
         let mut steps = aggregates.iter().filter_map(|aggregate| aggregate.step);
         if let Some((why, advice)) = steps.find_map(|step| unfit_step(step, zone, revision)) {
@@ -47,26 +47,30 @@ impl Planner<'_> {
         let cause = format!("the events of `{}` are known after {}", events.name, delay.written);
 
         // Features with the same problem share a warning.
-        let mut problems: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        let mut problems: BTreeMap<Phrase, Vec<&str>> = BTreeMap::new();
         for (feature, aggregate) in features.iter().zip(aggregates) {
             let name = feature.name.as_str();
             let Some(problem) = delay.problem(aggregate) else { continue };
             if delay.outlasts(aggregate)
                 && present.and_then(|present| present.aggregate(name)) != Some(aggregate)
             {
-                return Err(Error::Invalid(format!("`{name}`: {cause}, so {problem}")));
+                return Err(
+                    Problem::invalid(phrase!("`{name}`: {cause}, so {problem}"; problem = problem)).into()
+                );
             }
             problems.entry(problem).or_default().push(name);
         }
         Ok(problems
             .iter()
-            .map(|(problem, names)| format!("{}: {cause}, so {problem}", some_of(names)))
+            .map(|(problem, names)| {
+                doubt(phrase!("{}: {cause}, so {problem}", some_of(names); problem = problem))
+            })
             .collect())
     }
 
     /// Compares the zone of a new version of a view with the steps in which other views aggregate its events. Refuses a zone that they
     /// cannot follow, and returns a warning for each view that needs a new version to do so. The views in the file check that themselves.
-    pub(super) fn review_zone_of_steps(&self, events: &ViewDefinition) -> Result<Vec<String>, Error> {
+    pub(super) fn review_zone_of_steps(&self, events: &ViewDefinition) -> Result<Vec<Notice>, Error> {
         let (zone, mut warnings) = (Zone::of(events), Vec::new());
         let is_left = |view: &&ViewDefinition| {
             view.aggregates().is_some()
@@ -83,10 +87,10 @@ impl Planner<'_> {
             }
             let kept = aggregates_of(view).find(|aggregate| has_other_steps(aggregate, zone));
             if let Some(kept) = kept.filter(|_| view.revision.steps_follow_calendar()) {
-                warnings.push(format!(
-                    "warning: {view} keeps the days of {}; apply it and its services again for those of {zone}",
+                warnings.push(doubt(format!(
+                    "{view} keeps the days of {}; apply it and its services again for those of {zone}",
                     kept.step_zone.unwrap_or(Zone::UTC)
-                ));
+                )));
             }
         }
         Ok(warnings)
@@ -118,11 +122,11 @@ impl EventDelay {
     }
 
     /// What is wrong with a window, and the way out.
-    fn problem(&self, aggregate: &Aggregate) -> Option<String> {
+    fn problem(&self, aggregate: &Aggregate) -> Option<Phrase> {
         if self.outlasts(aggregate) {
-            return Some(format!(
-                "the window can never have an event; lengthen it, or {}",
-                self.advice(aggregate)
+            return Some(phrase!(
+                "the window can never have an event; lengthen it, or {advice}";
+                advice = self.advice(aggregate)
             ));
         }
         if aggregate.is_lifetime() || self.least_us < HOUR_US {
@@ -140,17 +144,20 @@ impl EventDelay {
             "if they are totals of periods, a sliding window has other ones for a label at the start of a period than for a lookup \
              during it"
         };
-        Some(format!("{harm}; {}", self.advice(aggregate)))
+        Some(phrase!("{harm}; {advice}"; advice = self.advice(aggregate)))
     }
 
     /// The settings with which a window moves when its events become known.
-    fn advice(&self, aggregate: &Aggregate) -> String {
+    fn advice(&self, aggregate: &Aggregate) -> Phrase {
         let KnownAfter::Duration(delay) = self.written else {
             return "take the latest months with `last_k` over `all`, since no `step` follows the calendar"
-                .to_owned();
+                .into();
         };
         if let Some(step) = aggregate.step {
-            return format!("write `offset: {}`", DurationUs(delay.0 - step.0));
+            return phrase!(
+                "write {set_offset}";
+                set_offset = Action::define("offset", DurationUs(delay.0 - step.0))
+            );
         }
         // The step must divide the window, and the offset is the rest of the delay.
         let step_us = [DAY_US, HOUR_US].into_iter().find(|step_us| {
@@ -158,13 +165,26 @@ impl EventDelay {
         });
         match step_us.map(DurationUs) {
             _ if !self.takes_step(DAY_US) => {
-                format!(
-                    "write `offset: {delay}`, or for local days `step: 1d` with `lineate apply --upgrade`"
+                phrase!(
+                    "write {set_offset}, or for local days {set_step} with {apply_upgrade}";
+                    set_offset = Action::define("offset", delay),
+                    set_step = Action::define("step", "1d"),
+                    apply_upgrade = Action::apply_upgrade()
                 )
             }
-            Some(step) if step == delay => format!("write `step: {step}`"),
-            Some(step) => format!("write `step: {step}` and `offset: {}`", DurationUs(delay.0 - step.0)),
-            None => format!("write `offset: {delay}`, and for totals their period as the `step`"),
+            Some(step) if step == delay => phrase!(
+                "write {set_step}";
+                set_step = Action::define("step", step)
+            ),
+            Some(step) => phrase!(
+                "write {set_step} and {set_offset}";
+                set_step = Action::define("step", step),
+                set_offset = Action::define("offset", DurationUs(delay.0 - step.0))
+            ),
+            None => phrase!(
+                "write {set_offset}, and for totals their period as the `step`";
+                set_offset = Action::define("offset", delay)
+            ),
         }
     }
 }

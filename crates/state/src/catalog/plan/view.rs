@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Problem, ViewDefinition, limits, phrase,
+    Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Phrase, Problem, ViewDefinition,
+    limits, phrase,
 };
 
 use super::{
@@ -62,7 +63,7 @@ impl Planner<'_> {
                 "view",
                 view.to_string(),
                 vec![],
-                Vec::from_iter(blocked),
+                Vec::from_iter(blocked.map(Phrase::from)),
             );
             return Ok(());
         }
@@ -82,11 +83,11 @@ impl Planner<'_> {
         };
         let earlier = history::earlier(&self.catalog, &present, authored, &view, is_wanted);
         let mut breaks = self.users_of(&present);
-        breaks.extend(repeated);
+        breaks.extend(repeated.into_iter().map(Phrase::from));
         if let Some(rename) = late_rename {
             match earlier.as_ref().is_some_and(|(_, reused)| rename.is_in(reused)) {
                 true => details.push(format!("{} -> {}", rename.was, rename.name)),
-                false => breaks.push(rename.has_no_effect(&present)),
+                false => breaks.push(rename.has_no_effect(&present).into()),
             }
         }
         if is_same && earlier.is_none() {
@@ -95,23 +96,25 @@ impl Planner<'_> {
             self.push_change(ChangeKind::Unchanged, "view", present.to_string(), vec![], why);
             return Ok(());
         }
+        let lacks_rows = earlier.is_some() || !shares_history;
+        let mut next_step = None;
         if let Some((earlier, reused)) = earlier {
             view = reused;
             let again = format!("{view} has the rows of {earlier} again");
             view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
             let fill = if crate::catalog::check_events(&present, &view).is_ok() {
-                format!("`lineate fill {}` adds those that only later versions have", view.name)
+                phrase!("{fill} adds those that only later versions have"; fill = Action::fill(&view.name))
             } else {
-                "export and ingest the events that only later versions have".to_owned()
+                "export and ingest the events that only later versions have".into()
             };
-            breaks.insert(0, format!("{again}; {fill}"));
+            breaks.insert(0, phrase!("{again}; {fill}"; fill = fill));
             breaks.extend(retention::delayed_by(&self.catalog, &view));
         } else if shares_history {
-            breaks.extend(new_columns(&present, &view));
+            breaks.extend(new_columns(&present, &view).map(Phrase::from));
             breaks.extend(retention::delayed_by(&self.catalog, &view));
         } else {
             breaks.splice(0..0, likely_renames(&present, &view));
-            breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view));
+            breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view).map(Phrase::from));
             history::begin(&self.catalog, &mut view);
             let sources = self.catalog.sources_of(&view);
             view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
@@ -123,26 +126,31 @@ impl Planner<'_> {
                 _ if !can_fill && view.identity.is_some() && has_other_delay => {
                     "its rows must be ingested again; an export has the old delay in `known_at`, which overrides the new one, so \
                      change that column first"
-                        .to_owned()
+                        .into()
                 }
                 _ if !can_fill => {
-                    "its rows must be ingested again".to_owned()
+                    "its rows must be ingested again".into()
                 }
                 Some((from, to)) => {
-                    format!("{from} never becomes {to}, so its rows must be ingested again with the new type")
+                    phrase!("{from} never becomes {to}, so its rows must be ingested again with the new type")
                 }
                 None => {
-                    let fill = format!("`lineate fill {}` loads the rows of earlier versions", view.name);
-                    fill + &history::times_of_filled_rows(&present, &view)
+                    let times = history::times_of_filled_rows(&present, &view);
+                    let fill = &*next_step.insert(Action::fill(&view.name));
+                    phrase!("{fill} loads the rows of earlier versions{times}"; fill = fill)
                 }
             };
-            breaks.insert(0, format!("{view} starts empty: {how}"));
+            breaks.insert(0, phrase!("{view} starts empty: {how}"; how = how));
         }
         // The stored columns may have changed with the history.
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
         self.check_lifetimes(&view)?;
-        details.extend(self.review_zone_of_steps(&view)?);
+        let (title, about_steps) = (view.to_string(), self.review_zone_of_steps(&view)?);
         self.add_view(ChangeKind::Changed, view, details, breaks);
+        if let Some(change) = self.change_of(&title) {
+            change.notices.extend(about_steps);
+            (change.lacks_rows, change.next_step) = (lacks_rows, next_step);
+        }
         Ok(())
     }
 
@@ -203,31 +211,31 @@ impl Planner<'_> {
         kind: ChangeKind,
         view: ViewDefinition,
         mut details: Vec<String>,
-        breaks: Vec<String>,
+        breaks: Vec<Phrase>,
     ) {
         details.extend(view.ttl.and_then(surprising_ttl));
-        details.extend(early_expiry(&view));
         details.extend(view.is_timeless().then(|| {
             "no `event_time`: its first load counts for all labels, and later rows from when they are written".to_owned()
         }));
         self.push_change(kind, "view", view.to_string(), details, breaks);
+        self.warn(early_expiry(&view));
         self.insert_view(view.clone());
         self.extend_copies(&view);
     }
 
     /// Lists the services that keep using this view version if a newer one is added.
-    pub(super) fn users_of(&self, view: &ViewDefinition) -> Vec<String> {
+    pub(super) fn users_of(&self, view: &ViewDefinition) -> Vec<Phrase> {
         let before = self.before;
         let mut services = before.live_readers([view]);
         services.retain(|service| {
             before.newest_live(service).is_some_and(|newest| newest.version == service.version)
         });
         let services = services.into_iter().map(|service| {
-            format!("service {} stays on {view}", Catalog::service_title(service, &view.project))
+            phrase!("service {} stays on {view}", Catalog::service_title(service, &view.project))
         });
         let computed = before.computed_from(view.id).filter(|other| before.is_newest(other));
         let computed = computed.map(|other| (&other.name, other)).collect::<BTreeMap<_, _>>().into_values();
-        services.chain(computed.map(|other| format!("view {other} stays on {view}"))).collect()
+        services.chain(computed.map(|other| phrase!("view {other} stays on {view}"))).collect()
     }
 }
 

@@ -1,8 +1,10 @@
 //! Describes a new version of a view: what differs, what that breaks, and what may be a mistake.
 
-use lineate_types::{DataType, DurationUs, Feature, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, DataType, DurationUs, Feature, Notice, Phrase, TimestampUs, ViewDefinition, phrase,
+};
 
-use super::entity::show_keys;
+use super::{doubt, entity::show_keys};
 
 pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<String> {
     let mut lines = Vec::new();
@@ -92,7 +94,7 @@ pub(super) fn new_columns(present: &ViewDefinition, view: &ViewDefinition) -> Op
 }
 
 /// If a feature is gone and the only new one of its type may be the same under another name, says how to keep its values.
-pub(super) fn likely_renames(old: &ViewDefinition, new: &ViewDefinition) -> Vec<String> {
+pub(super) fn likely_renames(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Phrase> {
     let lacks = |view: &ViewDefinition, feature: &Feature| {
         view.features.iter().all(|other| other.name != feature.name && other.column != feature.column)
     };
@@ -104,8 +106,9 @@ pub(super) fn likely_renames(old: &ViewDefinition, new: &ViewDefinition) -> Vec<
     };
     let renames = gone.iter().filter_map(|feature| {
         let (was, name) = (only(&gone, &feature.data_type)?, only(&added, &feature.data_type)?);
-        Some(format!(
-            "if `{name}` is `{was}` under a new name, add `was: {was}` to it, and it keeps its values"
+        Some(phrase!(
+            "if `{name}` is `{was}` under a new name, add {set_was} to it, and it keeps its values";
+            set_was = Action::define("was", &was)
         ))
     });
     renames.collect()
@@ -122,12 +125,10 @@ pub(super) fn surprising_ttl(ttl: DurationUs) -> Option<String> {
 }
 
 /// Warns if rows expire by the time they are known. It is no error, because mode `event` still finds them.
-pub(super) fn early_expiry(view: &ViewDefinition) -> Option<String> {
+pub(super) fn early_expiry(view: &ViewDefinition) -> Option<Notice> {
     let (ttl, after) = (view.ttl?, view.known_after()?);
     let event_time = TimestampUs(0);
     (after.created_time(event_time) >= event_time.saturating_add(ttl)).then(|| {
-        format!(
-            "warning: rows are known after {after}, but expire after {ttl}; ttl counts from the event time"
-        )
+        doubt(format!("rows are known after {after}, but expire after {ttl}; ttl counts from the event time"))
     })
 }

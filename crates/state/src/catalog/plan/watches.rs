@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use lineate_types::{
-    DataType, DurationUs, Hash, Name, Problem, Revision, VersionedName, ViewDefinition, limits, phrase,
+    DataType, DurationUs, Hash, Name, Notice, NoticeCode, Phrase, Problem, Revision, VersionedName,
+    ViewDefinition, limits, phrase,
 };
 
 use super::{ChangeKind, Planner, check_limit, check_unique, view::duration};
@@ -76,7 +77,7 @@ impl Planner<'_> {
                 .then(|| "its gate loses its approvers, so a promotion needs no approval".to_owned())
         };
         let (kind, details) = self.set_watch(watch.name(), Some(watch));
-        self.push_change(kind, what, shown, details, opens.into_iter().collect());
+        self.push_change(kind, what, shown, details, opens.into_iter().map(Phrase::from).collect());
     }
 
     /// Adds, replaces or removes a watch. Returns what differs.
@@ -110,7 +111,7 @@ impl Planner<'_> {
             let doubts = self
                 .check_rule(&view, rule)
                 .map_err(|why| Error::Invalid(format!("rule `{}`: {why}", rule.name)))?;
-            warnings.extend(doubts.iter().map(|doubt| format!("warning: rule {}: {doubt}", rule.name)));
+            warnings.extend(doubts.into_iter().map(|doubt| doubt.after(&format!("rule {}: ", rule.name))));
         }
         let holds = rules.iter().any(|rule| rule.otherwise == Action::Hold);
 
@@ -142,13 +143,13 @@ impl Planner<'_> {
             kind = ChangeKind::Changed;
             details.extend(accepted);
         }
-        if kind != ChangeKind::Unchanged || !warnings.is_empty() {
-            let position = self.view_changes.get(&view.to_string());
-            if let Some(change) = position.and_then(|position| self.changes.get_mut(*position)) {
-                change.details.extend(details.iter().chain(&warnings).cloned());
-                if kind != ChangeKind::Unchanged && change.kind == ChangeKind::Unchanged {
-                    change.kind = ChangeKind::Changed;
-                }
+        if (kind != ChangeKind::Unchanged || !warnings.is_empty())
+            && let Some(change) = self.change_of(&view.to_string())
+        {
+            change.details.extend(details);
+            change.notices.extend(warnings);
+            if kind != ChangeKind::Unchanged && change.kind == ChangeKind::Unchanged {
+                change.kind = ChangeKind::Changed;
             }
         }
         // Held rows outlive their rules, and keep following the retention of the view.
@@ -160,7 +161,7 @@ impl Planner<'_> {
     }
 
     /// Returns what a valid rule probably does not mean as it is written.
-    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<Vec<String>, String> {
+    fn check_rule(&self, view: &ViewDefinition, rule: &Rule) -> Result<Vec<Notice>, String> {
         if rule.check.len() > limits::EXPRESSION_BYTES {
             return Err(format!(
                 "it has {} bytes; at most {} are allowed",
@@ -187,7 +188,10 @@ impl Planner<'_> {
             // A stored rule keeps its meaning, so that an unchanged file can still be applied.
             let stored = self.before.view_watch(view).is_some_and(|watch| watch.rules.contains(rule));
             return match stored && !self.revising.upgrade && self.before.view_by_id(view.id).is_some() {
-                true => Ok(vec![format!("it can judge rows wrongly until you change it: {why}")]),
+                true => Ok(vec![Notice::new(
+                    NoticeCode::Outdated,
+                    format!("it can judge rows wrongly until you change it: {why}"),
+                )]),
                 false => Err(why.clone()),
             };
         }
@@ -264,7 +268,10 @@ impl Planner<'_> {
     /// Plans a view that only the store writes, so there is no advice for its writers.
     pub(super) fn own_view(&mut self, view: &authored::View) -> Result<(), Error> {
         self.any_view(view)?;
-        self.changes.last_mut().into_iter().for_each(|change| change.breaks.clear());
+        if let Some(change) = self.changes.last_mut() {
+            change.breaks.clear();
+            change.next_step = None;
+        }
         Ok(())
     }
 }

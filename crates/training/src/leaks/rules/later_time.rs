@@ -123,8 +123,8 @@ pub(in crate::leaks) fn check(
             certainty: Certainty::Suspicion,
             problem: &|_| format!("{title} is after {share}, and {evidence}"),
             cure: match is_export {
-                true => "Load the history of these columns, or leave them out.",
-                false => "Leave them out, or load each change as a row with its own time.",
+                true => "Load the history of these columns, or leave them out.".into(),
+                false => "Leave them out, or load each change as a row with its own time.".into(),
             },
         };
         search.add(&cause, &hits);

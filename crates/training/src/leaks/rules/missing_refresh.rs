@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, slice};
 
 use lineate_state::catalog::watches::LeakKind;
+use lineate_types::{Action, phrase};
 
 use crate::{
     Result,
@@ -46,18 +47,18 @@ pub(in crate::leaks) fn check(
     let (alias, share) = (&view.plan.alias, share_of_labels(labels, search.labels.total, false));
     let cure = match view.is_foreign {
         true => {
-            format!("Create the training set again after project `{}` has refreshed it.", definition.project)
+            phrase!("Create the training set again after project `{}` has refreshed it.", definition.project)
         }
-        false => format!(
-            "Create the training set again after a server has caught up, or after `lineate refresh {} --at TIME` for each period.",
-            definition.name
+        false => phrase!(
+            "Create the training set again after a server has caught up, or after {refresh_at} for each period.";
+            refresh_at = Action::refresh_at(&definition.name)
         ),
     };
     let cause = LeakCause {
         kind: LeakKind::MissingRefresh,
         certainty: Certainty::Fact,
         problem: &|_| format!("{alias} had no refresh for {periods}, so {share} have older values or none"),
-        cure: &cure,
+        cure,
     };
     search.add(&cause, &hits);
     Ok(())

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use lineate_state::catalog::watches::LeakKind;
-use lineate_types::{DurationUs, MatchMode, Period, PeriodFinder, TimestampUs, ViewDefinition};
+use lineate_types::{
+    Action, DurationUs, MatchMode, Period, PeriodFinder, TimestampUs, ViewDefinition, phrase,
+};
 
 use crate::leaks::{
     Certainty, DAY, HOUR, LeakSearch, Purpose,
@@ -66,15 +68,15 @@ pub(in crate::leaks) fn check(search: &mut LeakSearch<'_>, view: &ReadView<'_>, 
     };
     let cure = match event_time {
         _ if view.stored.created_time.is_some() => {
-            "Use the default mode, in which the created time counts.".to_owned()
+            "Use the default mode, in which the created time counts.".into()
         }
         None => {
-            format!("If the rows are totals, ask project `{}` to give the view a delay.", view.stored.project)
+            phrase!("If the rows are totals, ask project `{}` to give the view a delay.", view.stored.project)
         }
-        Some(event_time) => format!(
-            "If the rows are totals of their {name}, add `created_time: {}` to the view{zone}. If they hold from its start, such as prices, \
-             give them a created time.",
-            ViewDefinition::after(event_time, length)
+        Some(event_time) => phrase!(
+            "If the rows are totals of their {name}, add {created_time} to the view{zone}. If they hold from its start, such as prices, \
+             give them a created time.";
+            created_time = Action::define("created_time", ViewDefinition::after(event_time, length))
         ),
     };
     let subject =
@@ -86,7 +88,7 @@ pub(in crate::leaks) fn check(search: &mut LeakSearch<'_>, view: &ReadView<'_>, 
             let share = rows.share(RuleHit::most_labels(hits));
             format!("{subject} begins a {name}, and {share} read the row of a {name} that is not over")
         },
-        cure: &cure,
+        cure,
     };
     search.add(&cause, &hits);
 }

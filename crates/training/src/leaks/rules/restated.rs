@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_state::{catalog::watches::LeakKind, meta::Meta};
-use lineate_types::{Feature, MatchMode, Past, TimestampUs};
+use lineate_types::{Action, Feature, MatchMode, Past, TimestampUs, phrase};
 
 use crate::{
     Result,
@@ -79,7 +79,7 @@ fn check_created_times(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &
             let share = rows.share(RuleHit::most_labels(hits));
             format!("mode event gave {share} a row of {} that was created after them", view.title())
         },
-        cure: "Use the default mode, in which the created time counts.",
+        cure: "Use the default mode, in which the created time counts.".into(),
     };
     search.add(&cause, &hits.collect::<Vec<_>>());
 }
@@ -154,10 +154,13 @@ fn check_versions(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &RowSa
         },
         cure: match view.stored.created_time {
             Some(_) => {
-                "Unless that has repaired a mistake, withdraw the write, and repeat it with `past: keep`."
+                phrase!(
+                    "Unless that has repaired a mistake, withdraw the write, and repeat it with {keep}.";
+                    keep = Action::keep_past()
+                )
             }
             None => {
-                "Unless that has repaired a mistake, give the view a created time, from which a change counts."
+                "Unless that has repaired a mistake, give the view a created time, from which a change counts.".into()
             }
         },
     };
@@ -212,7 +215,7 @@ fn check_first_load(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &Row
                  least {CHANGED_PERCENT} % of the keys"
             )
         },
-        cure: "Load the history of these columns, or leave them out.",
+        cure: "Load the history of these columns, or leave them out.".into(),
     };
     search.add(&cause, &hits);
     Ok(())

@@ -1,7 +1,7 @@
 //! Rule 6: the part for training knows the outcomes of the test or the validation.
 
 use lineate_state::catalog::watches::LeakKind;
-use lineate_types::{DurationUs, SPLIT_COLUMN};
+use lineate_types::{DurationUs, SPLIT_COLUMN, phrase};
 
 use crate::{
     Result,
@@ -37,7 +37,7 @@ pub(in crate::leaks) fn check_targets(search: &mut LeakSearch<'_>, stored: Store
                     "the target {name} of training reaches past {share}, which have the same key and are in the test or the validation"
                 )
             },
-            cure: &format!("Split by that key, or by time with `,gap={after}`."),
+            cure: phrase!("Split by that key, or by time with `,gap={after}`."),
         };
         search.add(&cause, &[RuleHit::new(HitSubject::Split, Some(name), labels)]);
     }
@@ -55,8 +55,7 @@ pub(in crate::leaks) fn check_neighbours(
     if held_out == 0 {
         if !of_keys.labels.is_empty() && of_keys.keys().count() * 2 <= of_keys.labels.len() {
             search.skip(
-                "the set has no test part, and its keys repeat; a random split would flatter the model"
-                    .into(),
+                "the set has no test part, and its keys repeat; a random split would flatter the model",
             );
         }
         return;
@@ -103,7 +102,7 @@ pub(in crate::leaks) fn check_neighbours(
                      {label} with a strength of {strength:.2}"
                 )
             },
-            cure: "Split by key or by time.",
+            cure: "Split by key or by time.".into(),
         };
         search.add(&cause, &[RuleHit::new(HitSubject::Split, Some(label), labels)]);
     }

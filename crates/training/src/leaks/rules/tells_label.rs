@@ -264,7 +264,7 @@ impl<'a> Judge<'a> {
             kind: LeakKind::TellsLabel,
             certainty: Certainty::Suspicion,
             problem: &|_| format!("{column} {verdict}"),
-            cure,
+            cure: cure.into(),
         };
         search.add(&cause, &[RuleHit::new(HitSubject::Output(column, stored), Some(self.name), labels)]);
     }

@@ -16,7 +16,8 @@ use datafusion::{
         utils::{grouping_set_to_exprlist, merge_schema},
     },
 };
-use lineate_state::catalog::{INEXACT_ARITHMETIC, INEXACT_AVERAGE};
+use lineate_state::catalog::INEXACT_AVERAGE;
+use lineate_types::{Notice, NoticeCode};
 
 use super::{
     formula::Formula,
@@ -121,34 +122,40 @@ pub(in crate::corrections) fn in_plan(
     if is_stored {
         results.into_iter().for_each(|result| search.decides(&[result]));
     }
-    search.warning()
+    search.warning().map(|warning| warning.message.to_string())
 }
 
 /// The warning for an expression whose types are chosen.
-pub(in crate::corrections) fn in_expression(expression: &Expr, schema: &DFSchema) -> Option<String> {
+pub(in crate::corrections) fn in_expression(expression: &Expr, schema: &DFSchema) -> Option<Notice> {
     let mut search = Search::default();
     search.origin(expression, schema, &Columns::new());
     search.warning()
 }
 
 impl Search {
-    fn warning(self) -> Option<String> {
+    fn warning(self) -> Option<Notice> {
         let number = match self.found? {
             Cause::Written(number) => number,
-            Cause::Average => return Some(INEXACT_AVERAGE.to_owned()),
+            Cause::Average => return Some(Notice::new(NoticeCode::SqlPitfall, INEXACT_AVERAGE)),
             Cause::ListFunction(name) => {
-                return Some(format!(
-                    "{INEXACT_ARITHMETIC} the other items of its list is done with floats in `{name}`, so this result can be wrong; use \
+                return Some(Notice::new(
+                    NoticeCode::InexactArithmetic,
+                    format!(
+                        "arithmetic on a decimal and the other items of its list is done with floats in `{name}`, so this result can be wrong; use \
                      the `sum` of a window, a pool or a query, which is exact, or write `CAST({name}(...) AS DOUBLE)` if you want a float"
+                    ),
                 ));
             }
         };
         let digits = Digits::of_text(&number);
         let (precision, scale) = (digits.count(), digits.places);
-        Some(format!(
-            "{INEXACT_ARITHMETIC} {number} has become a float before it is compared, rounded or stored, so the result can be \
+        Some(Notice::new(
+            NoticeCode::InexactArithmetic,
+            format!(
+                "arithmetic on a decimal and {number} has become a float before it is compared, rounded or stored, so the result can be \
              wrong; write `CAST({number} AS DECIMAL({precision}, {scale}))`, and likewise for its other numbers with a point, or cast the \
              decimal to `DOUBLE` if you want a float"
+            ),
         ))
     }
 
