@@ -26,6 +26,7 @@ _CALLS = {
     "command_ingest": "store.ingest",
     "command_push": "store.push",
     "ingest_replacing": "store.ingest(..., replace=LOAD)",
+    "ingest_replacing_load": 'store.ingest(VIEW, FILES, replace="$load")',
     "replace_load": 'replace="$load"',
     "option_replace": "replace",
     "option_strict": "strict=True",

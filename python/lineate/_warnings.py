@@ -51,7 +51,7 @@ def by_cause(lines: Iterable[Line]) -> list[Line]:
 
 
 def advice_of(report: Any) -> list[str]:
-    """The `warnings` of a load or of its plan, in the terms of this package."""
+    """The `warnings` of a report, in the terms of this package."""
     return [with_actions(warning, report.actions) for warning in report.warnings]
 
 

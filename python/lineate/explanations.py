@@ -11,10 +11,12 @@ from typing import Any
 import pyarrow as pa
 
 from . import _shown_explanation, _text, _wire
+from ._actions import with_actions
 from ._client import Client, warn
 from ._connection import Retry
 from ._progress import Progress, shown
 from ._times import Time, from_us, to_us
+from ._warnings import advice_of
 from .errors import InvalidError, LineateError, UnavailableError, check_texts
 from .loads import Load
 
@@ -260,8 +262,10 @@ def _receive_changed(client: Client, request: Any, report: Progress) -> ChangedP
         if part.HasField("summary"):
             tables = (pa.concat_tables(sure), pa.concat_tables(undecided))
             summary = part.summary
-            warn((), summary.warnings)
-            return ChangedPredictions(*tables, summary.searched, list(summary.incomplete), list(summary.warnings))
+            incomplete = [with_actions(why, summary.actions) for why in summary.incomplete]
+            warnings = advice_of(summary)
+            warn((), warnings)
+            return ChangedPredictions(*tables, summary.searched, incomplete, warnings)
     raise UnavailableError("the list of predictions has ended early")
 
 

@@ -44,7 +44,7 @@ def test_a_retried_tombstone_spares_a_key_that_came_back(topic):  # noqa: F811
 def test_another_condition_names_the_replay(topic, capsys):  # noqa: F811
     topic.follow("where: {type: payed}")
     topic.store.apply(DEFINITIONS.replace("VIEW", "").replace("SOURCE", "where: {type: paid}"))
-    assert "lineate source replay v" in capsys.readouterr().out
+    assert '`store.replay_source("v", plan=True)`' in capsys.readouterr().out
 
 
 def test_a_mirror_of_delta_is_compared_when_its_condition_changes(tmp_path):

@@ -96,7 +96,7 @@ async fn print(
     waiting.rewind()?;
     io::copy(&mut waiting, output.stream())?;
     if is_json {
-        let (Summary { searched, incomplete, warnings }, is_all_clear) =
+        let (Summary { searched, incomplete, warnings, .. }, is_all_clear) =
             (&totals.summary, totals.is_all_clear());
         let (closing, incomplete) = (undecided.closing(), json_text(&json!(incomplete), false));
         let warnings = match warnings.is_empty() {

@@ -243,7 +243,7 @@ fn may_have_reached(catalog: &Catalog, reach: &Reach, view: &ViewDefinition) -> 
 
 impl Search<'_> {
     /// Makes this a search for changes, and sends the columns of its table.
-    fn begin_table(&mut self, mut amendments: Amendments, logs: &[(ViewDefinition, ViewRows)]) -> Result<()> {
+    fn begin_table(&mut self, amendments: Amendments, logs: &[(ViewDefinition, ViewRows)]) -> Result<()> {
         let mut services = Vec::new();
         for service in self.reach.services(&self.catalog) {
             let title = format!("{}/{service}", service.project);
@@ -258,8 +258,7 @@ impl Search<'_> {
         }
         let table = Table::of(&services);
         self.send_rows(&RecordBatch::new_empty(table.schema()))?;
-        self.coverage.gaps.append(&mut amendments.incomplete);
-        self.coverage.warnings.append(&mut amendments.warnings);
+        self.coverage.add_advice(&amendments.incomplete, &amendments.warnings);
         self.changes = Some((amendments, table));
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use lineate_proto::v1::recalled_predictions::Summary;
 use lineate_state::catalog::Catalog;
-use lineate_types::Computation;
+use lineate_types::{Action, Computation, Phrase};
 
 /// The reasons and the warnings that an answer names, so that it fits into a message.
 const MOST_NOTES: usize = 2_000;
@@ -22,6 +22,8 @@ pub(crate) struct Coverage {
     /// Why more may be affected than the answer lists.
     pub(crate) gaps: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
+    /// What the gaps and the warnings advise.
+    actions: BTreeSet<Action>,
 }
 
 impl Coverage {
@@ -34,7 +36,20 @@ impl Coverage {
             )
         });
         let gap = (!are_known).then(|| "the store has a kind of view that a recall cannot follow".to_owned());
-        Self { searched: 0, examined: 0, gaps: gap.into_iter().collect(), warnings: BTreeSet::new() }
+        Self {
+            searched: 0,
+            examined: 0,
+            gaps: gap.into_iter().collect(),
+            warnings: BTreeSet::new(),
+            actions: BTreeSet::new(),
+        }
+    }
+
+    /// Adds gaps and warnings that say what to do.
+    pub(crate) fn add_advice(&mut self, gaps: &BTreeSet<Phrase>, warnings: &BTreeSet<Phrase>) {
+        self.gaps.extend(gaps.iter().map(Phrase::to_string));
+        self.warnings.extend(warnings.iter().map(Phrase::to_string));
+        self.actions.extend(gaps.iter().chain(warnings).flat_map(Phrase::actions).cloned());
     }
 
     pub(crate) fn count_examined(&mut self, predictions: usize) {
@@ -43,7 +58,12 @@ impl Coverage {
 
     /// The end of a list of predictions.
     pub(crate) fn summary(&self) -> Summary {
-        Summary { searched: self.searched, incomplete: self.reasons(), warnings: shortened(&self.warnings) }
+        Summary {
+            searched: self.searched,
+            incomplete: self.reasons(),
+            warnings: shortened(&self.warnings),
+            actions: lineate_proto::actions(self.actions.iter().take(MOST_NOTES)),
+        }
     }
 
     /// Why a list of training sets may be incomplete. Empty if it is complete.

@@ -82,6 +82,7 @@ actions! {
         command_ingest() => "lineate ingest";
         command_push() => "lineate push";
         ingest_replacing() => "lineate ingest --replace LOAD";
+        ingest_replacing_load(load) => "lineate ingest VIEW FILES --replace <load>";
         replace_load(load) => "--replace <load>";
         option_replace() => "--replace";
         option_strict() => "--strict";

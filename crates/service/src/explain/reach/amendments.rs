@@ -25,7 +25,7 @@ use lineate_state::{
 };
 use lineate_training::Amendment;
 use lineate_types::{
-    EventIdentity, Hash, HistoryId, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan,
+    EventIdentity, Hash, HistoryId, Phrase, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, phrase,
 };
 use tokio::runtime::Handle;
 
@@ -55,9 +55,9 @@ pub(in crate::explain) struct Amendments {
     /// The histories in which the replacement of a named load has rows that were created too late, or whose events were moved.
     pub(in crate::explain) misplaced: BTreeSet<HistoryId>,
     /// Why further predictions may have changed.
-    pub(in crate::explain) incomplete: BTreeSet<String>,
+    pub(in crate::explain) incomplete: BTreeSet<Phrase>,
     /// What was assumed about the replacements.
-    pub(in crate::explain) warnings: BTreeSet<String>,
+    pub(in crate::explain) warnings: BTreeSet<Phrase>,
     /// Further loads that would have been different, though the lineage may not lead to them.
     outdated: BTreeSet<Hash>,
     /// The loads that have taken the place of others.
@@ -190,7 +190,7 @@ impl Amendments {
             .map(|(_, load, _)| load.commit_time)
             .collect();
         if !unreplaced.is_empty() && !self.has_unnamed_rows {
-            self.warnings.insert(format!(
+            self.warnings.insert(phrase!(
                 "compared with no replacement for {} of the loads in this period; right rows that are not replaced count as changes, \
                  too; to leave out only the bad loads, name them",
                 unreplaced.len()
@@ -212,12 +212,12 @@ impl Amendments {
             let view =
                 catalog.every_view().find(|view| view.history == *history && app.may_use(&view.project));
             self.incomplete.insert(match view {
-                Some(view) => format!(
+                Some(view) => phrase!(
                     "a correction in `{}` was left out because these rows had a later created time, so the list and the corrected \
                      values may lack its effect; send that correction again",
                     view.name
                 ),
-                None => lineage::HIDDEN.to_owned(),
+                None => lineage::HIDDEN.into(),
             });
         }
     }
@@ -314,7 +314,7 @@ impl Amendments {
                 self.misplaced.insert(history);
                 let id = node.meta().read().load_of_record(&part.record).map(|(id, _)| id);
                 self.incomplete.extend(id.map(|LoadId(number)| {
-                    format!(
+                    phrase!(
                         "the replacement load:l{number} has events that a write since the bad load has at other event times, so the \
                          values of their keys cannot all be corrected"
                     )
@@ -346,7 +346,7 @@ impl Amendments {
             if matches!(replaced.rows, WithdrawnRows::Load(id) if meta.load(id).is_some_and(has_its_files)) {
                 let old = impact::title_of_rows(meta, &replaced.rows);
                 self.incomplete
-                    .insert(format!("some of these files were served from {old} before; recall that load"));
+                    .insert(phrase!("some of these files were served from {old} before; recall that load"));
             }
         }
     }
@@ -369,10 +369,10 @@ impl Amendments {
             if tombstones.is_some_and(|(_, tombstones)| tombstones.rows > load.rows) {
                 let release = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
                 self.incomplete.insert(match recall.app.may_use(&held.project) {
-                    true => format!(
+                    true => phrase!(
                         "without these rows, {release} may have released more held rows, which the corrected values lack"
                     ),
-                    false => lineage::HIDDEN.to_owned(),
+                    false => lineage::HIDDEN.into(),
                 });
                 break;
             }
@@ -401,7 +401,9 @@ impl Amendments {
                     self.incomplete.extend(incomplete);
                     self.warnings.extend(warnings);
                 }
-                false => self.incomplete.extend((!incomplete.is_empty()).then(|| lineage::HIDDEN.to_owned())),
+                false => {
+                    self.incomplete.extend((!incomplete.is_empty()).then(|| Phrase::from(lineage::HIDDEN)))
+                }
             }
         }
         let copied_until = if cause == Cause::Withdrawn { repaired_at } else { TimestampUs::MAX };
@@ -444,7 +446,7 @@ impl Amendments {
                 amendment.remove([(commit, commit)]);
             } else {
                 let title = impact::title_of_rows(meta, &WithdrawnRows::Load(id));
-                self.incomplete.insert(format!(
+                self.incomplete.insert(phrase!(
                     "{title} had files of the replacement among others, so the values of its time cannot be corrected"
                 ));
             }

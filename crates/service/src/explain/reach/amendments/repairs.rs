@@ -13,7 +13,7 @@ use lineate_state::{
     catalog::{sources::Source, watches::holds_rows_of},
     meta::{LoadState, Meta},
 };
-use lineate_types::{Hash, TimestampUs};
+use lineate_types::{Action, Hash, Phrase, TimestampUs, phrase};
 
 use super::Recall;
 use crate::{
@@ -34,10 +34,10 @@ pub(super) struct Repairs {
     pub(super) withdrawn: BTreeMap<TimestampUs, LoadState>,
     /// The loads that together take its place.
     pub(super) parts: BTreeMap<TimestampUs, LoadState>,
-    pub(super) incomplete: BTreeSet<String>,
-    pub(super) warnings: BTreeSet<String>,
+    pub(super) incomplete: BTreeSet<Phrase>,
+    pub(super) warnings: BTreeSet<Phrase>,
     /// Why repairs of its watched files were not searched, if they were not.
-    pub(super) unsearched: Option<String>,
+    pub(super) unsearched: Option<Phrase>,
 }
 
 struct RepairSearch<'a> {
@@ -134,7 +134,7 @@ impl RepairSearch<'_> {
             catalog.every_view().filter(|other| other.project == view.project && other.name == view.name);
         if versions.any(|other| meta.load_committed_at(other.history, at).is_some()) {
             let why = format!("the replacement was not written to {view}, whose corrected values lack it");
-            self.found.incomplete.insert(why);
+            self.found.incomplete.insert(why.into());
         }
         None
     }
@@ -168,7 +168,7 @@ impl RepairSearch<'_> {
     fn stated_repair(&mut self, stated: &StatedLoad) -> Option<(LoadId, LoadState)> {
         let (StatedLoad::Whole(named) | StatedLoad::Part(named)) = stated else {
             let why = "the note that names a replacement is erased or damaged, so the corrected values may lack its rows";
-            self.found.incomplete.insert(why.to_owned());
+            self.found.incomplete.insert(why.into());
             return None;
         };
         let app = self.app;
@@ -210,7 +210,7 @@ impl RepairSearch<'_> {
             };
             // A job may use the same name for each day's file.
             if !self.replays.contains(&later.commit_time) && replacements::fits_in_place(&meta, load, later) {
-                self.found.warnings.insert(format!(
+                self.found.warnings.insert(phrase!(
                     "load:l{} counts as a replacement, because the source has read it from the paths of withdrawn files",
                     id.0
                 ));
@@ -230,7 +230,7 @@ impl RepairSearch<'_> {
             searches.set(searches.get() + 1);
             return true;
         }
-        self.found.unsearched = Some(format!(
+        self.found.unsearched = Some(phrase!(
             "more than {MOST_UNNAMED_SEARCHES} other loads of watched files were withdrawn, and repairs were only searched for the \
              oldest, so the corrected values may lack rows; name the newer ones, too"
         ));
@@ -254,7 +254,7 @@ impl RepairSearch<'_> {
             };
             let later = if fits { self.paths_of(record)? } else { Vec::new() };
             if let Some(path) = later.into_iter().flatten().find(|path| paths.contains(path)) {
-                self.found.incomplete.insert(format!(
+                self.found.incomplete.insert(phrase!(
                     "load:l{number} counts as the replacement, but load:l{} has a later version of {path}; if the earlier one was \
                      wrong, too, withdraw load:l{number}",
                     id.0
@@ -287,10 +287,11 @@ impl RepairSearch<'_> {
                 _ => meta.event_times_of(part.history, &part.record).max,
             };
             if part.rows > 0 && latest > place {
-                self.found.incomplete.insert(format!(
+                self.found.incomplete.insert(phrase!(
                     "rows of the replacement load:l{number} count from a later time, so earlier corrected values lack them; add a \
                      column `event_time` that says from when they count, at the latest {place}, and run \
-                     `lineate ingest VIEW FILES --replace load:l{number}`"
+                     {ingest_replacing_load}";
+                    ingest_replacing_load = Action::ingest_replacing_load(format!("load:l{number}"))
                 ));
             }
         }
@@ -300,7 +301,7 @@ impl RepairSearch<'_> {
     fn note_gaps(&mut self, moved: &[LoadState]) -> Result<()> {
         for (LoadId(number), load) in &self.unmoved {
             if !self.found.has(load.commit_time) {
-                self.found.incomplete.insert(format!(
+                self.found.incomplete.insert(phrase!(
                     "load:l{number} has files of the replacement among other rows, so the list and the corrected values lack them \
                      until it came; {MANUAL}"
                 ));
@@ -327,9 +328,10 @@ impl RepairSearch<'_> {
                 self.bad.files.len()
             ),
         };
-        self.found.warnings.insert(format!(
+        self.found.warnings.insert(phrase!(
             "compared with no replacement for {lacking}; right rows that are not replaced count as changes, too; to name a \
-             replacement, run `lineate ingest VIEW FILES --replace load:l{number}`, even if the files are already loaded"
+             replacement, run {ingest_replacing_load}, even if the files are already loaded";
+            ingest_replacing_load = Action::ingest_replacing_load(format!("load:l{number}"))
         ));
         self.note_similar_file(&kept)
     }
@@ -349,7 +351,7 @@ impl RepairSearch<'_> {
             let Some(path) = similar else { continue };
             let meta = self.app.node().meta().read();
             if meta.load(id).is_some_and(|load| meta.withdrawn_at(load).is_none()) {
-                self.found.incomplete.insert(format!(
+                self.found.incomplete.insert(phrase!(
                     "{path} of load:l{} may repair this load, but did not replace it, so the list and the corrected values lack its \
                      rows until it came; {MANUAL}",
                     id.0
@@ -384,11 +386,12 @@ impl RepairSearch<'_> {
 }
 
 /// Says that a replacement does not count from the commit of the load that it replaces.
-pub(super) fn dated_later(LoadId(number): LoadId) -> String {
-    format!(
+pub(super) fn dated_later(LoadId(number): LoadId) -> Phrase {
+    phrase!(
         "rows of the replacement load:l{number} may be dated by their arrival or by a new export, and earlier corrected values then lack \
          them; give them the created times of the wrong rows, or an empty column for these, and run \
-         `lineate ingest VIEW FILES --replace load:l{number}`"
+         {ingest_replacing_load}";
+        ingest_replacing_load = Action::ingest_replacing_load(format!("load:l{number}"))
     )
 }
 
