@@ -17,11 +17,7 @@ from .definitions import Entity, Feature, Service, View
 from .errors import InvalidError, LineateError
 from .files import FileOptions, _words
 
-_NO_TIME = "no column says when its row happened"
-"""What the program says if it finds no time."""
-_IN_INDEX = f"{_NO_TIME}, but the index has times; {named_index('date')}, or name another one with `time`"
-_ALSO = "; also, "
-"""What it says between that and a problem with the keys."""
+_IN_INDEX = f"the index has times; {named_index('date')}"
 
 
 def infer(
@@ -66,14 +62,13 @@ def infer(
         try:
             document, warnings = _program.run("infer", *paths, "--view", name, *words)
         except LineateError as error:
-            if _NO_TIME in error.message and has_unnamed_times(data):
-                _, also, about_keys = error.message.partition(_ALSO)
-                raise InvalidError(f"{_IN_INDEX}{also}{about_keys}") from None
+            if error._code == "no_time" and has_unnamed_times(data):
+                error._add(_IN_INDEX)
             # The program speaks of the temporary file.
-            raise type(error)(error.message.replace(f"{directory}{os.sep}", "")) from None
+            raise type(error)(error.message.replace(f"{directory}{os.sep}", ""), details=error.details) from None
     (entity,), (view,), (service,) = (document[part] for part in ("entities", "views", "services"))
     if not view["event_time"] and not no_time and has_unnamed_times(data):
-        raise InvalidError(_IN_INDEX)
+        raise InvalidError(f"no column says when its row happened, but {_IN_INDEX}, or name another one with `time`")
     warn((), warnings)
     found = View(
         view["name"],

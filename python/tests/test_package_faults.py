@@ -136,7 +136,7 @@ def test_sessions_are_used_again_and_replaced_if_the_store_is_another(opened, tm
         (
             lambda store: lineate.infer(dated()[["x"]] / 2, "w"),
             lineate.InvalidError,
-            "name another one with `time`; also, no column says what a row is about",
+            "; also, no column says what a row is about",
         ),
         (lambda store: lineate.View("w", VIEW.entity, {"x": float}), lineate.WrongTypeError, '"float64"'),
         (lambda store: lineate.View("w", VIEW.entity, ["x"]), lineate.WrongTypeError, "expected a dictionary"),

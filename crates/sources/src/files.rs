@@ -12,7 +12,7 @@ use lineate_state::{
     catalog::sources::{Changes, Known},
     command::{KnownFile, SourceStep},
 };
-use lineate_types::{EventIdentity, HasKind, Hash, TimestampUs};
+use lineate_types::{EventIdentity, Hash, TimestampUs};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -20,6 +20,7 @@ use crate::{
     commit::{FileOutcome, RejectedFile, SourceWriter},
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     mirror,
+    misfit::Misfit,
     reader::{EXPIRY_COMPARISONS, Failure, is_sleep_over},
     removals::{self, RemovalWatch},
     rewrites,
@@ -434,13 +435,11 @@ async fn load(
         let step = SourceStep { files: all.known, ..task.step() };
         let _turn = task.control.turn.lock().await;
         writer.check_current()?;
-        let error = match writer
+        let misfit = match writer
             .load_files(files.iter().map(|one| one.file.clone()).collect(), &all.outcomes, step)
             .await
         {
-            Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => {
-                error.phrase().in_view().to_string()
-            }
+            Err(error) if !files.is_empty() && SourceWriter::is_about_content(&error) => Misfit::of(error),
             outcome => {
                 outcome?;
                 let count = later.len().min(LEAST_AFTER_FAILURE.max(2 * files.len()));
@@ -448,15 +447,14 @@ async fn load(
                 continue;
             }
         };
-        let named = files.iter().enumerate().filter(|(_, one)| error.contains(&one.file.name));
-        let named = named.max_by_key(|(_, one)| one.file.name.len()).map(|(position, _)| position);
+        let named = files.iter().position(|one| misfit.file.as_ref() == Some(&one.file.name));
         match named.or((files.len() == 1).then_some(0)) {
             Some(wrong) => {
                 // Otherwise each further bad file would have those before it converted again.
                 if files.len() > LEAST_AFTER_FAILURE && !decided.outcomes.is_empty() {
                     later.splice(..0, files.split_off(wrong + 1));
                 }
-                decided.reject(&files.remove(wrong), &error);
+                decided.reject(&files.remove(wrong), &misfit.why);
             }
             None => drop(later.splice(..0, files.split_off(files.len() / 2))),
         }
@@ -483,8 +481,7 @@ impl Decisions {
         }
     }
 
-    fn reject(&mut self, Downloaded { changed, file, arrived, .. }: &Downloaded, error: &str) {
-        let error = error.strip_prefix(&format!("{}: ", file.name)).unwrap_or(error).to_owned();
+    fn reject(&mut self, Downloaded { changed, arrived, .. }: &Downloaded, error: &str) {
         let loaded = changed.before.and_then(|known| known.loaded);
         self.known
             .push((changed.path, KnownFile { version: Some(changed.version), loaded, is_rejected: true }));
@@ -493,7 +490,7 @@ impl Decisions {
             path,
             modified,
             rejected_at: *arrived,
-            error,
+            error: error.to_owned(),
         }));
     }
 }

@@ -18,6 +18,7 @@ mod following;
 mod listing;
 mod messages;
 mod mirror;
+mod misfit;
 mod operations;
 pub mod reader;
 mod removals;

@@ -14,7 +14,7 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{DurationUs, EventIdentity, HasKind, Hash, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, Hash, TimestampUs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -22,6 +22,7 @@ use crate::{
     commit::SourceWriter,
     files::{self, IS_ARCHIVED, NEVER_MATCHED},
     listing::{DownloadOutcome, FilePattern, ListedFile, Listing, Place, hash_of_files},
+    misfit::Misfit,
     reader::Failure,
     task::Task,
 };
@@ -241,7 +242,7 @@ impl FolderMirror<'_> {
             } else {
                 // A file that breaks off must not bring its first rows.
                 let checked = writer.check_file(&fetched.file).await;
-                checked.err().map(|cause| reason(cause, &fetched.file)).transpose()?
+                checked.err().map(reason).transpose()?
             };
             if error.is_none() {
                 if scope == FileScope::Added && may_replace_rows(task, writer, &fetched.file).await? {
@@ -258,7 +259,7 @@ impl FolderMirror<'_> {
                     Ok(lines) => {
                         notices.extend(lines.into_iter().take(NOTICES.saturating_sub(notices.len())))
                     }
-                    Err(cause) => error = Some(reason(cause, &fetched.file)?),
+                    Err(cause) => error = Some(reason(cause)?),
                 }
             }
             if let Some(error) = &error {
@@ -406,10 +407,9 @@ async fn may_replace_rows(
 }
 
 /// Why a file is rejected. An error that is not about its content ends the attempt.
-fn reason(error: Error, file: &SourceFile) -> Result<String, Failure> {
+fn reason(error: Error) -> Result<String, Failure> {
     if !SourceWriter::is_about_content(&error) {
         return Err(error.into());
     }
-    let text = error.phrase().in_view().to_string();
-    Ok(text.strip_prefix(&format!("{}: ", file.name)).unwrap_or(&text).to_owned())
+    Ok(Misfit::of(error).why)
 }

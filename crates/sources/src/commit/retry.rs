@@ -24,7 +24,7 @@ use lineate_state::{
     command::{Offsets, SourceStep, StreamedFrom},
 };
 use lineate_types::{
-    DataType, EntityKey, EventIdentity, HasKind, KeyValue, Name, TimestampUs, ViewDefinition, limits,
+    DataType, EntityKey, EventIdentity, KeyValue, Name, TimestampUs, ViewDefinition, limits,
 };
 use serde_json::value::RawValue;
 
@@ -35,7 +35,10 @@ use super::{
     reconcile::values_of_row,
     stored_errors::{StoredError, TOO_MANY_ROWS},
 };
-use crate::messages::{Converted, Rejected, RejectedChange};
+use crate::{
+    messages::{Converted, Rejected, RejectedChange},
+    misfit::Misfit,
+};
 
 /// The most bytes of payloads in one command.
 const PAYLOAD_BYTES: usize = 1024 * 1024;
@@ -201,9 +204,7 @@ impl SourceWriter<'_> {
             tokio::join!(file.send_rows(self.node.replica(), &self.targets.newest, sender), comparing);
         match (is_superseded?, read) {
             (true, _) => Ok(Some(SUPERSEDED_FILE.to_owned())),
-            (false, Err(error)) if Self::is_about_content(&error) => {
-                Ok(Some(error.phrase().in_view().to_string()))
-            }
+            (false, Err(error)) if Self::is_about_content(&error) => Ok(Some(Misfit::of(error).why)),
             (false, read) => read.map(|()| None),
         }
     }

@@ -11,7 +11,7 @@ use lineate_intake::{Intake, RowOrder};
 use lineate_ledger::Record;
 use lineate_replica::{Cancellation, Replica};
 use lineate_state::LoadId;
-use lineate_types::{Action, EventIdentity, Hash, Name, Notice, NoticeCode, Problem, ViewDefinition, phrase};
+use lineate_types::{Action, EventIdentity, Hash, Name, Notice, NoticeCode, Phrase, ViewDefinition, phrase};
 
 use super::{
     asked_for,
@@ -275,13 +275,15 @@ impl Recognition {
             if let Some(other) =
                 taken.insert(found.identity, file.clone()).filter(|other| differ(&other.values, &file.values))
             {
-                return Err(Problem::invalid(phrase!(
-                    "`{}` and `{}` both have the bytes of a file of load:l{load}, whose partition is unknown; {advice}",
-                    other.path,
-                    file.path;
-                    advice = advice
-                ))
-                .into());
+                return Err(refusal(
+                    &file.path,
+                    phrase!(
+                        "`{}` and `{}` both have the bytes of a file of load:l{load}, whose partition is unknown; {advice}",
+                        other.path,
+                        file.path;
+                        advice = advice
+                    ),
+                ));
             }
             if found.values != file.values {
                 let advice = if file.values.len() < found.values.len() {
@@ -308,13 +310,22 @@ impl Recognition {
         let erased = earlier.iter().find(|earlier| self.is_of_source && earlier.path.is_empty());
         match erased.filter(|_| !replaces_its_rows(self.replica.meta().catalog(), &self.view)) {
             None => Ok(()),
-            Some(EarlierFile { load, .. }) => Err(Error::Invalid(format!(
-                "{}: it has the bytes of a file of load:l{load}, whose path was erased, so its events may count twice; discard it, and \
-                 if it is of another partition, load it with `lineate ingest`",
-                file.path
-            ))),
+            Some(EarlierFile { load, .. }) => Err(refusal(
+                &file.path,
+                phrase!(
+                    "it has the bytes of a file of load:l{load}, whose path was erased, so its events may count twice; discard it, and \
+                     if it is of another partition, load it with {ingest}";
+                    ingest = Action::command_ingest()
+                ),
+            )),
         }
     }
+}
+
+/// An error that knows its file, so that a source can reject this file and load the others.
+fn refusal(path: &str, why: Phrase) -> Error {
+    let cause = Box::new(lineate_intake::Error::Format(why));
+    lineate_intake::Error::InFile { file: path.to_owned(), cause }.into()
 }
 
 impl EarlierFile {

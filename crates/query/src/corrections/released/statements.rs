@@ -5,7 +5,7 @@ use std::{mem, ops::ControlFlow, sync::Arc};
 use arrow::datatypes::DataType;
 use datafusion::{
     common::{
-        DFSchema, plan_err,
+        DFSchema,
         tree_node::{Transformed, TreeNodeRecursion},
     },
     config::ConfigOptions,
@@ -29,13 +29,13 @@ use datafusion::{
         },
     },
 };
-use lineate_types::Revision;
+use lineate_types::{Action, Problem, Revision, phrase};
 
 use super::{
     subqueries::{ASSUME_ROWS, FORGET_ROWS},
     zeros::SignedZeros,
 };
-use crate::{Error, Result, corrections::relational::Rewrites, walk};
+use crate::{Error, Result, corrections::relational::Rewrites, error::passed_on, walk};
 
 /// The name of the table with the recursive part of a query, and the start of the names of its columns.
 const ROUND: &str = "#round";
@@ -225,9 +225,11 @@ impl AnalyzerRule for MixedValues {
                 let values = || rows.values.iter().map(|row| &row[position]);
                 let is_narrow = |value| first_type(value).is_some_and(|first| first != *column.data_type());
                 if values().any(|value| matches!(value, Expr::Case(_))) && values().all(is_narrow) {
-                    return plan_err!(
-                        "the branches of a `CASE` in `VALUES` must have one type in this revision; cast them, or run `lineate apply --upgrade`"
+                    let why = phrase!(
+                        "the branches of a `CASE` in `VALUES` must have one type in this revision; cast them, or run {upgrade}";
+                        upgrade = Action::apply_upgrade()
                     );
+                    return Err(passed_on(Problem::invalid(why)));
                 }
             }
             Ok(TreeNodeRecursion::Continue)

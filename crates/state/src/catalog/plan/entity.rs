@@ -1,6 +1,8 @@
 //! Plans an entity. Its keys never change.
 
-use lineate_types::{DataType, EntityDefinition, KeyColumn, KeyType, Name, limits};
+use lineate_types::{
+    Action, DataType, EntityDefinition, ErrorKind, KeyColumn, KeyType, Name, Problem, limits, phrase,
+};
 
 use super::{ChangeKind, Planner, check_limit, check_unique};
 use crate::{Error, catalog::authored};
@@ -47,14 +49,19 @@ impl Planner<'_> {
                 let is_used =
                     self.before.views().any(|view| (&view.project, &view.entity) == (&self.project, name));
                 let instead = match is_used {
-                    true => "define an entity with another name".to_owned(),
-                    false => format!("no view uses it, so `lineate remove entity:{name}` frees its name"),
+                    true => "define an entity with another name".into(),
+                    false => phrase!(
+                        "no view uses it, so {remove} frees its name";
+                        remove = Action::remove(format!("entity:{name}"))
+                    ),
                 };
-                return Err(within(Error::Conflict(format!(
+                let why = phrase!(
                     "its keys are ({}) and cannot change, but the file has ({}); {instead}",
                     show_keys(&present.keys),
-                    show_keys(&entity.keys)
-                ))));
+                    show_keys(&entity.keys);
+                    instead = instead
+                );
+                return Err(within(Problem::new(ErrorKind::Conflict, why).into()));
             }
             None => ChangeKind::New,
         };
