@@ -7,6 +7,7 @@ mod determinism;
 mod docs;
 mod manifests;
 mod manual;
+mod messages;
 mod rooms;
 mod rust;
 mod skips;
@@ -77,6 +78,11 @@ pub const RULES: &[Rule] = &[
         name: "waits",
         asks: "tests wait for states, and neither sleep nor measure time",
         check: waits::check,
+    },
+    Rule {
+        name: "messages",
+        asks: "no code decides by the words of our own messages",
+        check: messages::check,
     },
     Rule {
         name: "rooms",
