@@ -86,3 +86,30 @@ def test_only_definitions_of_projects_that_exist_are_exported(place):
     for node, code, why in [("project:shops", 1, "did you mean `shop`"), ("load:l1", 2, "as text or json")]:
         run = place.run("show", node, "--format", "yaml")
         assert (run.code, run.stdout) == (code, "") and why in run.stderr, run
+
+
+def test_the_message_of_a_view_has_the_settings_from_which_0_19_builds_a_definition(place, monkeypatch):
+    sales = {
+        "name": "sales",
+        "entity": "customer",
+        "event_time": "at",
+        "created_time": "known_at",
+        "features": [{"name": "receipt", "type": "int64"}],
+        "identity": ["receipt"],
+        "unique_ids": True,
+        "past": "keep",
+        "retention": "2d",
+        "accept": [{"kind": "later_time", "why": "it is planned"}],
+    }
+    refresh = {"every": "1d", "since": "2024-01-01", "until": "2024-01-02"}
+    sql = "SELECT id, count(*) AS sales FROM sales GROUP BY id"
+    counts = {"name": "counts", "entity": "customer", "sql": sql, "refresh": refresh}
+    apply(place, {"project": "shop", "entities": yaml.safe_load(SMALL)["entities"], "views": [sales, counts]})
+
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    with lineate.open(place.directory / "store") as store:
+        stored, derived = (store._describe("view", name).view for name in ("sales", "counts"))
+    day_us = 86_400_000_000
+    assert (stored.unique_ids, stored.past, stored.retention_us) == (True, "keep", 2 * day_us)
+    assert [(one.kind, one.why) for one in stored.accept] == [("later_time", "it is planned")]
+    assert (derived.refresh_every_us, derived.refresh_until_us - derived.refresh_since_us) == (day_us, day_us)

@@ -182,6 +182,7 @@ impl<'a> Describer<'a> {
         let record = self.app.node().meta().read().view_record(view.id);
         let removed = self.app.node().rows().read().history(view.history).and_then(|rows| rows.removal);
         let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
+        let schedule = view.derived().and_then(|derived| derived.schedule);
         let refreshed_at =
             self.app.node().meta().read().refreshes(view.history).and_then(|done| done.times.last().copied());
         let (rules, fresh_us) = watches::of_view(&self.catalog, view);
@@ -193,6 +194,9 @@ impl<'a> Describer<'a> {
                 .map(|notice| notice.message.to_string()),
             rules,
             fresh_us,
+            past: view.created_time.as_ref().and(self.catalog.past_of(view)).map(|past| past.to_string()),
+            unique_ids: self.catalog.has_unique_ids(view),
+            accept: watches::accepted(&self.catalog, view),
             source: self.catalog.source(&view.project, &view.name).map(sources::message),
             project: view.project.to_string(),
             name: view.name.to_string(),
@@ -222,11 +226,15 @@ impl<'a> Describer<'a> {
                 .flatten()
                 .map(|(column, source)| (column.to_string(), source.clone()))
                 .collect(),
+            retention_us: view.retention.map(|retention| retention.0),
             removed_before_us: removed.map(|removal| removal.before.0),
             identity: events::identity(view),
             events: events.map(ToString::to_string).unwrap_or_default(),
             aggregates: events::aggregates(view),
             sql: view.derived().map(|derived| derived.sql.clone()),
+            refresh_every_us: schedule.map(|schedule| schedule.every.0),
+            refresh_until_us: schedule.and_then(|schedule| schedule.until).map(|until| until.0),
+            refresh_since_us: schedule.and_then(|schedule| schedule.since).map(|since| since.0),
             refreshed_at_us: refreshed_at.map(|at| at.0),
             refresh_error: self.app.refreshes().problem(self.app.node(), view),
             column_sources: self.column_sources(view),

@@ -1,13 +1,13 @@
 //! What checks and monitors need before they are applied, beside what the plan finds.
 
 use lineate_node::Error as NodeError;
-use lineate_proto::v1::{Plan, view};
+use lineate_proto::v1::{AcceptedLeak, Plan, view};
 use lineate_state::{
     access::CallerAccess,
     catalog::{
         self, Catalog,
         authored::Definitions,
-        watches::{Gate, Watch},
+        watches::{Acceptor, Gate, Watch},
     },
 };
 use lineate_types::{
@@ -117,6 +117,17 @@ pub(super) fn of_view(catalog: &Catalog, view: &ViewDefinition) -> (Vec<view::Ru
         otherwise: rule.otherwise.as_str().to_owned(),
     });
     (rules.collect(), watch.fresh.map(|fresh| fresh.0))
+}
+
+/// The findings that a view accepts.
+pub(super) fn accepted(catalog: &Catalog, view: &ViewDefinition) -> Vec<AcceptedLeak> {
+    let accepted = catalog.accepted_leaks(&view.project, Acceptor::View, &view.name);
+    let messages = accepted.map(|(leak, _)| AcceptedLeak {
+        kind: leak.kind.to_string(),
+        feature: leak.feature.clone().unwrap_or_default(),
+        why: leak.why.clone(),
+    });
+    messages.collect()
 }
 
 /// The kind and the name of each definition with a query, and the query.
