@@ -847,7 +847,8 @@ class Store:
             if targets and error.details.get("code") == "missing_key":
                 needed = "the labels need the keys of the service, and those of the views of the targets"
                 raise MissingKeyError(f"{error.message}; {needed}", details=error.details) from None
-            raise explained(error, self._client, service_name, lambda name: name != error.details["column"]) from None
+            column = error.details.get("column")
+            raise explained(error, self._client, service_name, lambda name: name != column) from None
         found = TrainingSet(self._client, made)
         warn(made.notices, [*made.warnings, *found._gaps()])
         return self._used(found)
