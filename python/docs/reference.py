@@ -180,7 +180,8 @@ def documented(source: str, item: str) -> Iterator[list[str]]:
 def error_names() -> Iterator[str]:
     yield (
         "Every error has a `kind` and a `message`. If a program can react to it, its `details` have a `code`, and "
-        "`column` names the column that is wrong. If the message advises a command or an option, `actions` has its "
+        "`column` names the column that is wrong. `expected` can have its type, or `not null`. "
+        "If the message advises a command or an option, `actions` has its "
         "`name`, its `arguments`, and the `text` that names it. Commands print these with `--format json`, and gRPC "
         "clients get them in `lineate.v1.ErrorDetail`. Python raises a [`LineateError`](python.md#lineateerror), whose "
         "message names its own methods and parameters instead."

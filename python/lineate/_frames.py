@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -13,7 +12,7 @@ from .errors import InvalidError, MissingColumnError, WrongTypeError
 if TYPE_CHECKING:
     import pandas
 
-_NULL_KEY = re.compile(r"column `(?P<column>[^`]+)`: must not be null(?=$|, but)")
+_NUMBER_TYPES = ("int", "float", "decimal")
 
 
 @contextlib.contextmanager
@@ -28,15 +27,15 @@ def advising(data: Any) -> Iterator[None]:
 
 
 def _advise(error: InvalidError, data: pandas.DataFrame) -> None:
-    column = error.details.get("column", "")
-    if isinstance(error, MissingColumnError) and "(timestamp)" in error.message and has_unnamed_times(data):
+    column, expected = error.details.get("column", ""), error.details.get("expected", "")
+    if isinstance(error, MissingColumnError) and expected == "timestamp" and has_unnamed_times(data):
         error._add(f"the index has times, but no name; {named_index(column)}")
-    elif isinstance(error, WrongTypeError) and re.search("expected (int|float|decimal)", error.message):
+    elif isinstance(error, WrongTypeError) and expected.startswith(_NUMBER_TYPES):
         found = _durations_for_numbers(data, column) or _text_among_numbers(data, column)
         if found:
             error._add(found)
-    elif null := _NULL_KEY.search(error.message):
-        _count_nulls(error, data, null["column"])
+    elif expected == "not null":
+        _count_nulls(error, data, column)
 
 
 def _count_nulls(error: InvalidError, frame: pandas.DataFrame, name: str) -> None:

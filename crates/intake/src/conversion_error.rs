@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use arrow::{datatypes::DataType as ArrowType, error::ArrowError};
-use lineate_types::{Name, Phrase, phrase};
+use lineate_types::{DataType, Name, Phrase, phrase};
 
 use crate::Error;
 
@@ -57,6 +57,14 @@ impl ConversionError {
                 Error::Value { place: rows.place(index), column: format!("{column}{path}"), why }
             }
             Self::LimitExceeded { what, actual, limit } => Error::LimitExceeded { what, actual, limit },
+        }
+    }
+
+    /// Like [`Self::of_column`], and tells clients the type to which the column was converted.
+    pub(crate) fn of_typed_column(self, column: &str, expected: &DataType, rows: RowNumbers<'_>) -> Error {
+        match self.of_column(column, rows) {
+            limit_exceeded @ Error::LimitExceeded { .. } => limit_exceeded,
+            cause => Error::NotOfType { expected: expected.to_string(), cause: Box::new(cause) },
         }
     }
 }

@@ -302,7 +302,7 @@ impl Intake {
             let converted = match position.map(|at| found_at(at).or(nested)) {
                 Some(Some((found, field))) => {
                     convert_field(field, found, &column.data_type, self.options(&column.name))
-                        .map_err(|error| error.of_column(&column.name, rows))?
+                        .map_err(|error| error.of_typed_column(&column.name, &column.data_type, rows))?
                 }
                 Some(None) => {
                     return Err(Error::Invalid(format!("column `{}` is missing in a batch", column.name)));
@@ -449,11 +449,8 @@ impl Intake {
         self.check_key_lengths(&batch, rows)?;
         self.check_deletions(&batch, rows)?;
         if let Some((row, bytes)) = row_bytes::first_too_long(&batch) {
-            let place = rows.place(row);
-            return Err(Error::Format(phrase!(
-                "{place} takes {bytes} bytes; at most {} are allowed",
-                limits::ROW_BYTES
-            )));
+            let predicate = phrase!("takes {bytes} bytes; at most {} are allowed", limits::ROW_BYTES);
+            return Err(Error::UnfitRow { place: rows.place(row), predicate });
         }
         Ok(batch)
     }
@@ -464,13 +461,13 @@ impl Intake {
         let deleted = batch.column(self.schema.deleted()).as_boolean().values();
         let EventIdentity::Columns(ids) = identity else {
             let Some(row) = deleted.set_indices().next() else { return Ok(()) };
-            return Err(Error::Format(phrase!(
-                "{} is a deletion, but {} has `identity: row`, so nothing says which event it deletes; name the features that \
+            let predicate = phrase!(
+                "is a deletion, but {} has `identity: row`, so nothing says which event it deletes; name the features that \
                  identify an event, as in {identity}",
-                rows.place(row),
                 self.owner;
                 identity = Action::define("identity", "[payment_id]")
-            )));
+            );
+            return Err(Error::UnfitRow { place: rows.place(row), predicate });
         };
         let stored = self.columns.iter().zip(batch.schema_ref().fields()).zip(batch.columns());
         let is_id = |stored: &str| ids.iter().any(|id| id.as_str() == stored);
@@ -483,8 +480,8 @@ impl Intake {
         }
         for ((column, _), values) in stored.filter(|((_, field), _)| is_id(field.name())) {
             if let Some(row) = deleted.set_indices().find(|row| values.is_null(*row)) {
-                let hint = " in a deletion, because it says which event is deleted".into();
-                return Err(Error::NullValue { place: rows.place(row), column: column.name.clone(), hint });
+                let why = "must not be null in a deletion, because it says which event is deleted".into();
+                return Err(Error::Value { place: rows.place(row), column: column.name.clone(), why });
             }
         }
         Ok(())
@@ -547,7 +544,7 @@ impl Intake {
         let keys = EntityKeys::new(&columns)?;
         for row in 0..batch.num_rows() {
             if let Err(cause) = keys.key(row) {
-                return Err(Error::Format(phrase!("{}: {cause}", rows.place(row))));
+                return Err(Error::Row { place: rows.place(row), why: cause.to_string().into() });
             }
         }
         Ok(())

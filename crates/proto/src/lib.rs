@@ -51,6 +51,8 @@ pub const CODE: &str = "code";
 
 /// The name of a detail of errors: the column that is wrong.
 pub const COLUMN: &str = "column";
+/// The name of a detail of errors: the type that the column should have, or `not null`.
+pub const EXPECTED: &str = "expected";
 
 /// The name of a detail of errors: the nodes that cannot be reached, if the others are no majority of the cluster. A retry helps only when some
 /// of them are back.

@@ -10,7 +10,7 @@ use lineate_types::{ErrorCode, ErrorKind, ErrorReason, HasKind};
 use prost::Message;
 use tonic::Code;
 
-use crate::{CODE, COLUMN, actions, v1::ErrorDetail};
+use crate::{CODE, COLUMN, EXPECTED, actions, v1::ErrorDetail};
 
 const DETAIL_TYPE_URL: &str = "type.googleapis.com/lineate.v1.ErrorDetail";
 /// Bytes of the message in the details. All headers of an answer together stay below 8 KiB, which is the limit of clients in some
@@ -22,6 +22,8 @@ const ACTION_BYTES: usize = 128;
 const HEADER_MESSAGE_BYTES: usize = 1_536;
 /// Bytes of the name of a column in the details.
 const COLUMN_BYTES: usize = 128;
+/// Bytes of the expected type in the details. A longer one, such as that of a struct, is only in the message.
+const EXPECTED_BYTES: usize = 24;
 
 /// The table: kind, gRPC code, HTTP status. Requests that can be repeated get 503: after other statuses, clients of some tools give up.
 const TABLE: [(ErrorKind, Code, u16); 11] = [
@@ -75,9 +77,11 @@ pub fn kind_of(code: Code) -> ErrorKind {
 /// The details of an error.
 pub fn detail(error: &impl HasKind) -> ErrorDetail {
     let mut details = BTreeMap::new();
-    if let Some(ErrorReason { code, column }) = error.reason() {
+    if let Some(ErrorReason { code, column, expected }) = error.reason() {
         let column = column.map(|column| clip(column.to_owned(), COLUMN_BYTES, char::len_utf8));
         details.extend(column.map(|column| (COLUMN.to_owned(), column)));
+        let expected = expected.filter(|expected| expected.len() <= EXPECTED_BYTES);
+        details.extend(expected.map(|expected| (EXPECTED.to_owned(), expected.to_owned())));
         details.insert(CODE.to_owned(), code.as_str().to_owned());
     }
     ErrorDetail {
@@ -137,7 +141,8 @@ pub fn to_detail(status: &tonic::Status) -> ErrorDetail {
 /// What exactly is wrong, if these details say so. A code of a later release counts as none.
 pub fn reason(detail: &ErrorDetail) -> Option<ErrorReason<'_>> {
     let code = detail.details.get(CODE).and_then(|name| ErrorCode::from_name(name))?;
-    Some(ErrorReason { code, column: detail.details.get(COLUMN).map(String::as_str) })
+    let value_of = |name: &str| detail.details.get(name).map(String::as_str);
+    Some(ErrorReason { code, column: value_of(COLUMN), expected: value_of(EXPECTED) })
 }
 
 /// The kind these details name; a kind of a later release counts as internal.
@@ -242,7 +247,7 @@ mod tests {
         }
 
         fn reason(&self) -> Option<ErrorReason<'_>> {
-            Some(ErrorReason { code: self.0, column: Some(&self.1) })
+            Some(ErrorReason { code: self.0, column: Some(&self.1), expected: None })
         }
     }
 

@@ -12,6 +12,16 @@ pub enum Error {
     /// An error that advises an action, or has a code for clients.
     #[error(transparent)]
     Problem(#[from] Problem),
+    /// A row breaks a rule that refuses it.
+    #[error("{file}{row} breaks {rule}")]
+    BreaksRule {
+        /// Its file, with a colon and a space; or empty.
+        file: String,
+        /// Its number, as in `row 3`, or its keys.
+        row: String,
+        /// The rule, and advice.
+        rule: String,
+    },
     /// Something that the request names does not exist.
     #[error("{0}")]
     NotFound(String),
@@ -148,6 +158,16 @@ pub enum Error {
 }
 
 impl Error {
+    /// The row or line that it is about, as its message names it.
+    pub fn place(&self) -> Option<&str> {
+        match self {
+            Self::BreaksRule { row, .. } => Some(row),
+            Self::EarlierVersion { source, .. } => source.place(),
+            Self::Segment(error) => error.place(),
+            _ => None,
+        }
+    }
+
     /// The nodes that cannot be reached, if the request failed because the others are no majority.
     pub fn missing_nodes(&self) -> Option<&[PeerId]> {
         match self {
@@ -163,7 +183,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Invalid(_) | Self::TooManyMoves => ErrorKind::Invalid,
+            Self::Invalid(_) | Self::BreaksRule { .. } | Self::TooManyMoves => ErrorKind::Invalid,
             Self::NotFound(_) | Self::NoUpload { .. } => ErrorKind::NotFound,
             Self::ResourceExhausted(_) | Self::TooManyEntities { .. } | Self::LookupTooLarge { .. } => {
                 ErrorKind::ResourceExhausted

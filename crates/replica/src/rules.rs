@@ -303,11 +303,8 @@ impl Rules {
             _ => "correct it, or let the rule say `else: hold`",
         };
         let file = if file.is_empty() { String::new() } else { format!("{file}: ") };
-        Err(Error::Invalid(format!(
-            "{file}{} breaks the rule `{name}` of {} ({check}); {advice}",
-            breach.first(),
-            self.view
-        )))
+        let rule = format!("the rule `{name}` of {} ({check}); {advice}", self.view);
+        Err(Error::BreaksRule { file, row: breach.first(), rule })
     }
 
     /// A notice for each rule that is broken or outdated.

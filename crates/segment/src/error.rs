@@ -83,7 +83,15 @@ pub enum Error {
         /// The problem, and what is expected.
         why: Phrase,
     },
-    /// A foreign row lacks a key, its time, or the id of the event that it deletes.
+    /// A foreign column, or a value in it, does not fit the type that its definition has.
+    #[error("{cause}")]
+    NotOfType {
+        /// That type.
+        expected: String,
+        /// A [`Self::ColumnType`] or a [`Self::Value`].
+        cause: Box<Error>,
+    },
+    /// A foreign row lacks a key or its time.
     #[error("{place}, column `{column}`: must not be null{hint}")]
     NullValue {
         /// The row or line, counted from 1.
@@ -93,12 +101,33 @@ pub enum Error {
         /// How the sentence goes on, with its punctuation; or empty.
         hint: Phrase,
     },
+    /// A foreign row cannot be read as a whole.
+    #[error("{place}: {why}")]
+    Row {
+        /// The row or line, counted from 1.
+        place: String,
+        /// The problem.
+        why: Phrase,
+    },
+    /// A foreign row can be read, but its view cannot take it.
+    #[error("{place} {predicate}")]
+    UnfitRow {
+        /// The row or line, counted from 1.
+        place: String,
+        /// The rest of the sentence, such as "takes 2000000 bytes".
+        predicate: Phrase,
+    },
     /// A foreign file or stream cannot be read.
     #[error("{0}")]
     Format(Phrase),
     /// A line or an object of a foreign text file exceeds the limit.
-    #[error("{0}")]
-    LineTooLong(String),
+    #[error("{place}: {why}")]
+    LineTooLong {
+        /// The row or line, counted from 1.
+        place: String,
+        /// The limit, and advice.
+        why: String,
+    },
     /// No definition can be inferred from foreign files.
     #[error("{0}")]
     NoDefinition(Phrase),
@@ -125,6 +154,22 @@ pub enum Error {
     Storage(#[from] lineate_storage::Error),
 }
 
+impl Error {
+    /// The row or line with which its message begins, such as `row 3`.
+    pub fn place(&self) -> Option<&str> {
+        match self {
+            Self::MissingField { place, .. }
+            | Self::Value { place, .. }
+            | Self::NullValue { place, .. }
+            | Self::Row { place, .. }
+            | Self::UnfitRow { place, .. }
+            | Self::LineTooLong { place, .. } => Some(place),
+            Self::NotOfType { cause, .. } => cause.place(),
+            _ => None,
+        }
+    }
+}
+
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
@@ -137,7 +182,10 @@ impl HasKind for Error {
             | Self::Value { .. }
             | Self::NullValue { .. }
             | Self::Format(_)
-            | Self::LineTooLong(_)
+            | Self::NotOfType { .. }
+            | Self::Row { .. }
+            | Self::UnfitRow { .. }
+            | Self::LineTooLong { .. }
             | Self::NoDefinition(_)
             | Self::NoTime(_) => ErrorKind::Invalid,
             Self::InFile { cause, .. } => cause.kind(),
@@ -156,11 +204,19 @@ impl HasKind for Error {
             Self::ColumnType { column, .. } | Self::Value { column, .. } | Self::NullValue { column, .. } => {
                 (ErrorCode::WrongType, column)
             }
+            Self::NotOfType { expected, cause } => {
+                return Some(ErrorReason { expected: Some(expected.as_str()), ..cause.reason()? });
+            }
             Self::InFile { cause, .. } => return cause.reason(),
             Self::NoTime(_) => return Some(ErrorCode::NoTime.into()),
             _ => return None,
         };
-        Some(ErrorReason { code, column: Some(column) })
+        let expected = match self {
+            Self::MissingColumn { expected, .. } => Some(expected.as_str()),
+            Self::NullValue { .. } => Some("not null"),
+            _ => None,
+        };
+        Some(ErrorReason { code, column: Some(column), expected })
     }
 
     fn actions(&self) -> Vec<Action> {
@@ -171,10 +227,12 @@ impl HasKind for Error {
             | Self::ColumnType { why: text, .. }
             | Self::Value { why: text, .. }
             | Self::NullValue { hint: text, .. }
+            | Self::Row { why: text, .. }
+            | Self::UnfitRow { predicate: text, .. }
             | Self::Format(text)
             | Self::NoDefinition(text)
             | Self::NoTime(text) => text.actions().to_vec(),
-            Self::InFile { cause, .. } => cause.actions(),
+            Self::NotOfType { cause, .. } | Self::InFile { cause, .. } => cause.actions(),
             Self::Storage(cause) => cause.actions(),
             _ => Vec::new(),
         }

@@ -155,10 +155,10 @@ impl HasKind for Error {
     fn reason(&self) -> Option<ErrorReason<'_>> {
         match self {
             Self::NotAKey { missing: Some((code, column)), .. } => {
-                Some(ErrorReason { code: *code, column: Some(column) })
+                Some(ErrorReason { code: *code, column: Some(column), expected: None })
             }
             Self::NotAKey { column, missing: None, .. } => {
-                Some(ErrorReason { code: ErrorCode::UnknownColumn, column: Some(column) })
+                Some(ErrorReason { code: ErrorCode::UnknownColumn, column: Some(column), expected: None })
             }
             Self::TimedOut { .. } | Self::SourceBehind(_) => Some(ErrorCode::TimedOut.into()),
             Self::AnswerTooLarge => Some(ErrorCode::TooLarge.into()),

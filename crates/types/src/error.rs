@@ -173,11 +173,13 @@ pub struct ErrorReason<'e> {
     pub code: ErrorCode,
     /// The column that is wrong, with the path inside it; none if it is about no column.
     pub column: Option<&'e str>,
+    /// What the column should have, if that is known: its type, or `not null`.
+    pub expected: Option<&'e str>,
 }
 
 impl From<ErrorCode> for ErrorReason<'_> {
     fn from(code: ErrorCode) -> Self {
-        Self { code, column: None }
+        Self { code, column: None, expected: None }
     }
 }
 

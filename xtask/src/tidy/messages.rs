@@ -31,7 +31,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("crates/service/src/catalog/yaml.rs", OF_LIBRARY),
     ("crates/sources/src/bucket.rs", OF_LIBRARY),
     ("crates/sources/src/commit/stored_errors.rs", STORED),
-    ("crates/sources/src/messages/convert.rs", "it only leaves out the number of a row"),
     ("crates/sources/src/messages/envelopes.rs", OF_TOPIC),
     ("crates/state/src/catalog/aggregates.rs", OF_LIBRARY),
     ("crates/state/src/catalog/on_demand.rs", OF_LIBRARY),
@@ -39,7 +38,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("crates/training/src/leaks/warning.rs", "it only looks for a full stop"),
     ("crates/watch/src/log_position.rs", STORED),
     ("crates/watch/src/result.rs", STORED),
-    ("python/lineate/_frames.py", "it only adds advice, and no field has the expected type"),
     ("python/lineate/_reader/iceberg.py", OF_LIBRARY),
     ("python/lineate/_tls.py", OF_LIBRARY),
 ];

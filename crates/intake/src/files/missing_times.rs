@@ -36,10 +36,10 @@ impl MissingTimes {
                     1 => "1 row has".to_owned(),
                     rows => format!("{rows} rows have"),
                 };
-                let hint = phrase!(
-                    "; {bound}{rows} no event time; leave out such rows, as with `dropna(subset=\"{column}\")` in pandas"
+                let why = phrase!(
+                    "must not be null; {bound}{rows} no event time; leave out such rows, as with `dropna(subset=\"{column}\")` in pandas"
                 );
-                Some(Err(Error::NullValue { place, column, hint }))
+                Some(Err(Error::Value { place, column, why }))
             }
             other => Some(other),
         })

@@ -204,7 +204,7 @@ impl SpineIntake {
                 continue;
             };
             let converted = convert_field(field, column, &data_type, self.options(name))
-                .map_err(|error| error.of_column(name, rows))?;
+                .map_err(|error| error.of_typed_column(name, &data_type, rows))?;
             if name == self.time_column {
                 if let Some(at) = converted.nulls().and_then(|nulls| nulls.iter().position(|valid| !valid)) {
                     return Err(ConversionError::value(at, "the time must not be null").of_column(name, rows));

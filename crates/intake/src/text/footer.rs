@@ -45,6 +45,10 @@ const MOST_FILES: usize = 3;
 
 /// Adds the advice to an error about a line, if that is in a footer. `last_read` is the line at which the reader has stopped.
 pub(super) fn advised(error: Error, last_read: u64, file: &ForeignFile, dialect: &Dialect) -> Error {
+    if let Error::NotOfType { expected, cause } = error {
+        return Error::NotOfType { expected, cause: Box::new(advised(*cause, last_read, file, dialect)) };
+    }
+
     // An error can pass here twice on its way out.
     let has_advice = error.actions().iter().any(|action| action.name() == Action::skip_footer(0).name());
     let advice_at = |place: &str| footer_advice(file, dialect, place.strip_prefix("line ")?.parse().ok()?);
@@ -52,7 +56,9 @@ pub(super) fn advised(error: Error, last_read: u64, file: &ForeignFile, dialect:
         _ if has_advice => None,
         // Values are checked a batch at a time, so the reader may be further on.
         Error::Value { place, .. } | Error::NullValue { place, .. } => advice_at(place),
-        Error::Format(_) => footer_advice(file, dialect, last_read),
+        Error::Format(_) | Error::Row { .. } | Error::UnfitRow { .. } => {
+            footer_advice(file, dialect, last_read)
+        }
         _ => None,
     };
     let Some(advice) = advice else { return error };

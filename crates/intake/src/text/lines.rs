@@ -62,8 +62,10 @@ impl Lines {
             }
             self.line.extend_from_slice(chunk.get(..taken).unwrap_or_default());
             self.text.consume(taken);
-            value::check_line(self.line.len())
-                .map_err(|why| Error::LineTooLong(format!("line {number}: {why}")))?;
+            value::check_line(self.line.len()).map_err(|why| Error::LineTooLong {
+                place: format!("line {number}"),
+                why: why.to_string(),
+            })?;
         }
         if self.line.is_empty() {
             return Ok(None);

@@ -218,7 +218,8 @@ impl Names {
         let twice =
             names.iter().zip(&found).find(|(_, column)| column.is_some_and(|column| !taken.insert(column)));
         if let Some((name, _)) = twice {
-            return Err(Error::Format(phrase!("{place}: field {} occurs twice", excerpt(name))));
+            let why = phrase!("field {} occurs twice", excerpt(name));
+            return Err(Error::Row { place: place.to_string(), why });
         }
         Ok(Fields(names.into_iter().zip(found).collect()))
     }
@@ -323,7 +324,7 @@ pub(super) fn not_an_object(Object { text, place, .. }: Object<'_>, cause: &serd
         }
         false => format!("found {}", excerpt(text)),
     };
-    Error::Format(phrase!("{place}: expected one JSON object: {found}"))
+    Error::Row { place: place.to_string(), why: phrase!("expected one JSON object: {found}") }
 }
 
 /// The canonical batches of a view from NDJSON.

@@ -143,7 +143,9 @@ impl Objects {
     pub(crate) fn next(&mut self) -> Result<Option<Object<'_>>> {
         let is_first = std::mem::take(&mut self.is_first);
         let place = self.source.advance().map_err(|cause| match cause {
-            Error::LineTooLong(why) if is_first => Error::LineTooLong(format!("{why}; {ORIENT}")),
+            Error::LineTooLong { place, why } if is_first => {
+                Error::LineTooLong { place, why: format!("{why}; {ORIENT}") }
+            }
             cause => cause,
         })?;
         let Some(place) = place else { return Ok(None) };
@@ -176,7 +178,9 @@ impl Objects {
 /// The same row with a field for each path.
 fn flattened<'a>(flattener: Option<&'a mut JsonFlattener>, text: &'a str, place: Place) -> Result<&'a str> {
     let Some(flattener) = flattener else { return Ok(text) };
-    flattener.apply(text.trim_ascii_end()).map_err(|why| Error::Format(phrase!("{place}: {why}")))
+    flattener
+        .apply(text.trim_ascii_end())
+        .map_err(|why| Error::Row { place: place.to_string(), why: why.into() })
 }
 
 impl Joining {
@@ -347,7 +351,7 @@ impl Elements {
             }
             self.text.consume(taken);
             value::check_line(self.element.len())
-                .map_err(|why| Error::LineTooLong(format!("row {row}: {why}")))?;
+                .map_err(|why| Error::LineTooLong { place: format!("row {row}"), why: why.to_string() })?;
             if is_whole {
                 self.number = row;
                 return Ok(true);

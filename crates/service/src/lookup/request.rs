@@ -232,10 +232,10 @@ mod tests {
         let error = from_columns(EntityColumns { columns: vec![texts("orgin", &["JFK"])] }, &keys);
         let error = error.expect_err("unknown");
         assert!(error.to_string().contains("did you mean `origin`?"), "{error}");
-        let missing = ErrorReason { code: ErrorCode::MissingKey, column: Some("origin") };
+        let missing = ErrorReason { code: ErrorCode::MissingKey, column: Some("origin"), expected: None };
         assert_eq!(error.reason(), Some(missing));
         let another = EntityColumns { columns: vec![texts("origin", &["JFK"]), texts("dest", &["LGA"])] };
-        let unknown = ErrorReason { code: ErrorCode::UnknownColumn, column: Some("dest") };
+        let unknown = ErrorReason { code: ErrorCode::UnknownColumn, column: Some("dest"), expected: None };
         assert_eq!(from_columns(another, &keys).expect_err("unknown").reason(), Some(unknown));
         let uneven = EntityColumns { columns: vec![texts("origin", &["JFK"]), texts("origin", &[])] };
         assert!(from_columns(uneven, &keys).is_err());

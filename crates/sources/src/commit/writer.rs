@@ -231,7 +231,7 @@ impl<'a> SourceWriter<'a> {
         match error {
             Error::Segment(error) => error.kind() == ErrorKind::Invalid || is_beyond_limit(error),
             Error::Problem(problem) => problem.kind() == ErrorKind::Invalid,
-            Error::Invalid(_) | Error::EarlierVersion { .. } => true,
+            Error::Invalid(_) | Error::BreaksRule { .. } | Error::EarlierVersion { .. } => true,
             _ => false,
         }
     }

@@ -299,7 +299,7 @@ impl Converter {
         };
         let is_flat_topic = self.is_topic && self.changes != Some(Changes::Debezium);
         if is_flat_topic && ["op", "before", "after"].into_iter().all(has_field) {
-            let cause = without_position(&error.phrase().in_view());
+            let cause = without_place(&error);
             return Error::Invalid(format!(
                 "it looks like a change from Debezium, so say `changes: debezium` in the source; as a row, it does not fit: {cause}"
             ));
@@ -512,7 +512,7 @@ fn with_created_times(
 
 fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Result<Rejected> {
     let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
-    let error = without_position(&error.phrase().in_view());
+    let error = without_place(error);
     Rejected { envelope, error, payload: None, decoded: None, rejected_at: now }
         .with_content(&messages.content, at)
 }
@@ -524,11 +524,13 @@ fn stream_of(rows: &RecordBatch, at: usize) -> Result<Bytes> {
     Ok(stream.into_inner()?.into())
 }
 
-/// Removes the number of the row from an error about only one.
-fn without_position(error: &str) -> String {
-    if let Some(rest) = error.strip_prefix("row 1 ") {
-        return format!("it {rest}");
+/// The text of an error about only one row, for the owner of its source. The number of that row would say nothing.
+fn without_place(error: &Error) -> String {
+    let text = error.phrase().in_view();
+    match error.place().and_then(|place| text.strip_prefix(place)) {
+        // The place is the subject of the sentence, as in "row 1 breaks the rule".
+        Some(rest) if rest.starts_with(' ') => format!("it{rest}"),
+        Some(rest) => rest.trim_start_matches([',', ':']).trim_start().to_owned(),
+        None => text.to_string(),
     }
-    let mut positions = ["line 1, ", "line 1: ", "row 1, ", "row 1: "].into_iter();
-    positions.find_map(|position| error.strip_prefix(position)).unwrap_or(error).to_owned()
 }
