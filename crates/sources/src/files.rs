@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::{
+    commit::stored_errors::{IS_GONE, StoredError},
     commit::{FileOutcome, RejectedFile, SourceWriter},
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     mirror,
@@ -42,9 +43,6 @@ const WOULD_COUNT_TWICE: &str = "the file was loaded before with other bytes, an
 /// Why an object in Glacier or a similar tier is rejected.
 pub(crate) const IS_ARCHIVED: &str =
     "the object is archived; restore it and run `lineate source retry`, or discard it here";
-/// The error of a rejected file that a retry does not find.
-const IS_GONE: &str =
-    "it was not tried again, because the source no longer lists this file; put it back, or discard it here";
 /// The doubt about a pattern that has never matched. One that has can find nothing, since loaded files are often moved away.
 pub(crate) const NEVER_MATCHED: &str =
     "no file has matched its pattern yet; check the pattern, and the `url` of its connection";
@@ -231,7 +229,7 @@ async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedF
         return Ok(());
     }
     let mut gone = writer.rejected_files().await?;
-    gone.retain(|_, file| file.error != IS_GONE);
+    gone.retain(|_, file| !StoredError::parse(&file.error).is_of_lost_file);
     for file in listed {
         gone.remove(&file.path);
     }

@@ -20,7 +20,7 @@ mod retry;
 mod row_versions;
 mod second_rows;
 mod spool;
-mod stored_errors;
+pub(crate) mod stored_errors;
 mod superseded_states;
 mod table_keys;
 mod writer;
