@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from html import escape
 from typing import Any
 
@@ -36,6 +36,7 @@ class CheckFinding:
     window: Time | None
     """The start of the window in which it was measured."""
     detail: str
+    _is_uncompared: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True, repr=False)
@@ -180,7 +181,10 @@ def result_of(message: Any) -> CheckResult:
         project=message.project,
         check=message.check,
         **_outcome(message.summary, message.actions),
-        findings=[CheckFinding(finding.column, **_outcome(finding, message.actions)) for finding in message.findings],
+        findings=[
+            CheckFinding(finding.column, **_outcome(finding, message.actions), _is_uncompared=finding.is_uncompared)
+            for finding in message.findings
+        ],
         models=list(message.models),
         query=message.query or None,
         checked_at=_time(message, "checked_at_us"),

@@ -181,6 +181,9 @@ impl From<DataFusionError> for Error {
 /// Ends the refusal of memory that other queries have taken.
 pub(crate) const BESIDE_OTHER_QUERIES: &str = "while other queries run; try again later";
 
+/// Is in the error of an overflow, which the engine passes on only as text. A query with one is tried again with wide quotients.
+pub(crate) const OVERFLOWS: &str = "does not fit its type";
+
 /// Follows the function in the message about arguments that fit none of its signatures.
 const NO_SIGNATURE: &str = " failed to match any signature";
 

@@ -10,7 +10,9 @@ use futures::{StreamExt, future, stream};
 use lineate_node::sql::{PlannedQuery, Query, QueryRows, ScannedRows, SchemaInfo};
 use lineate_proto::{status, v1::SqlTicket};
 use lineate_segment::ipc::{IpcLimits, decode_ipc_stream};
-use lineate_types::{ErrorCode, ErrorReason, HasKind, Name, QUERY_WARNINGS, TimestampUs, WIDE_QUOTIENTS};
+use lineate_types::{
+    ErrorCode, ErrorReason, HasKind, LOST_FRACTION, Name, QUERY_WARNINGS, TimestampUs, WIDE_QUOTIENTS,
+};
 use tonic::Status;
 use uuid::Uuid;
 
@@ -124,5 +126,7 @@ fn sent(schema: &Schema) -> SchemaRef {
         DataType::Dictionary(_, value) => field.as_ref().clone().with_data_type(value.as_ref().clone()),
         _ => field.as_ref().clone(),
     });
-    Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), schema.metadata().clone()))
+    let mut metadata = schema.metadata().clone();
+    metadata.remove(LOST_FRACTION);
+    Arc::new(Schema::new_with_metadata(fields.collect::<Vec<_>>(), metadata))
 }

@@ -76,7 +76,7 @@ pub use period::{Period, PeriodFinder};
 pub use piece_hasher::PieceHasher;
 pub use principal::{Fingerprint, Principal, Requester, SessionId, SessionPosition};
 pub use problem::Problem;
-pub use revision::{DIVIDED_LENGTH, QUERY_WARNINGS, Revision, WIDE_QUOTIENTS};
+pub use revision::{LOST_FRACTION, QUERY_WARNINGS, Revision, WIDE_QUOTIENTS};
 pub use run_ref::RunRef;
 pub use split::{SPLIT_COLUMN, SPLIT_PARTS};
 pub use time::{DurationUs, ParseTimeError, TimestampUs};

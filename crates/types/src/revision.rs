@@ -16,8 +16,9 @@ pub const WIDE_QUOTIENTS: &str = "/*+ wide */";
 /// The key in the metadata of the columns that are announced for a query. Each line of its value is a warning.
 pub const QUERY_WARNINGS: &str = "lineate.warnings";
 
-/// The warning about a quotient that can have had a fraction up to the sixth revision. A check with it is refused.
-pub const DIVIDED_LENGTH: &str = "a length or a position in a list is divided as an integer here, so `/` drops the fraction; write `CAST(a AS DOUBLE) / b` to keep it, or cast the length to `BIGINT` to drop it";
+/// The key in the same metadata for the warning about a quotient that can have had a fraction up to the sixth revision. A check with it is
+/// refused. Clients do not get this key.
+pub const LOST_FRACTION: &str = "lineate.lost_fraction";
 
 /// A revision of the rules by which views and services are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures::StreamExt;
 use lineate_node::sql::{MayRead, Query, QueryInput, QueryRows, SqlEngine};
-use lineate_types::{DIVIDED_LENGTH, ErrorKind, HasKind, Hash, Name, NodeKind, NodeRef, QUERY_WARNINGS};
+use lineate_types::{ErrorKind, HasKind, Hash, LOST_FRACTION, Name, NodeKind, NodeRef, QUERY_WARNINGS};
 
 use crate::{CheckResult, Finding, Result, State, Store, blocking, invalid, models};
 
@@ -69,8 +69,11 @@ pub(crate) async fn start(store: &Store, project: &Name, statement: &str) -> Res
 /// Those of [`views_read`], or it drops a fraction that an earlier release kept. A check has no revision, and its result shows no warning.
 pub async fn query_warnings(store: &Store, project: &Name, statement: &str) -> Result<Vec<String>> {
     let planned = engine(store)?.plan(of_project(project, statement)).await?;
+    if let Some(why) = planned.columns.metadata().get(LOST_FRACTION) {
+        return Err(invalid(why.as_str()));
+    }
     let lines = planned.columns.metadata().get(QUERY_WARNINGS).into_iter().flat_map(|text| text.lines());
-    lines.map(|line| if line == DIVIDED_LENGTH { Err(invalid(line)) } else { Ok(line.to_owned()) }).collect()
+    Ok(lines.map(str::to_owned).collect())
 }
 
 /// The views that a query reads.

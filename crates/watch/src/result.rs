@@ -15,6 +15,9 @@ const SKEW_SUFFIX: &str = " (skew)";
 /// How a monitor's summary begins if its alias has no version. Stored results have only these words, so they must not change.
 pub(crate) const NO_VERSION: &str = "no version has the alias";
 
+/// How the finding of a column begins if its distribution is not compared. The same holds for these words.
+pub(crate) const NOT_COMPARED: &str = "not compared";
+
 /// The outcome of a check, from the best to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -90,6 +93,8 @@ pub(crate) enum FindingCode {
     FirstTimeAbove,
     /// No version has the alias that a monitor watches.
     NoVersion,
+    /// A column has passed without a comparison of its distribution.
+    NotCompared,
 }
 
 impl State {
@@ -110,6 +115,11 @@ impl State {
 impl Finding {
     /// The statistic of the share of predictions that differ from training.
     pub(crate) const SKEW: &str = "skew";
+
+    /// Whether it has passed without a comparison of the distribution of its column.
+    pub fn is_uncompared(&self) -> bool {
+        self.code == Some(FindingCode::NotCompared)
+    }
 
     /// Makes its example the cause, for a caller who may read the rows.
     #[must_use]
@@ -148,8 +158,10 @@ impl Finding {
     /// A recorded finding as it was found: undoes [`Self::recorded_column`], and tells its code from its text.
     pub(crate) fn read_back(self) -> Self {
         let column = self.column.trim_end_matches(SKEW_SUFFIX).to_owned();
-        let has_no_version = self.detail.as_deref().is_some_and(|detail| detail.starts_with(NO_VERSION));
-        Self { column, code: has_no_version.then_some(FindingCode::NoVersion), ..self }
+        let detail = self.detail.as_deref().unwrap_or_default();
+        let beginnings = [(NO_VERSION, FindingCode::NoVersion), (NOT_COMPARED, FindingCode::NotCompared)];
+        let code = beginnings.into_iter().find(|(words, _)| detail.starts_with(*words)).map(|(_, code)| code);
+        Self { column, code, ..self }
     }
 
     pub(crate) fn new(column: &str, state: State, detail: impl Into<String>) -> Self {

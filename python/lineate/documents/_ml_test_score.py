@@ -129,7 +129,7 @@ def _of_monitor(watched: Watched) -> Iterator[_Passed]:
             "The monitor has passed, so no feature that it watches has another definition than in training",
             watched,
         )
-    columns = [one for one in findings if _is_column(one) and not (one.detail or "").startswith("not compared")]
+    columns = [one for one in findings if _is_column(one) and not one._is_uncompared]
     quality = [finding for finding in findings if re.fullmatch(r"\(\w+ [<>]=? .*\)", finding.column)]
     parts = {
         "monitor-2": (columns, "No watched feature is too often missing or out of range in two windows in a row"),

@@ -20,7 +20,7 @@ use datafusion::{
 };
 
 use super::function::{Function, Parameter};
-use crate::corrections::check_calendar;
+use crate::{corrections::check_calendar, error::OVERFLOWS};
 
 pub(super) const MULTIPLY_INTERVAL: &str = "multiply_interval";
 /// Up to here, a time is in the calendar with any offset.
@@ -249,7 +249,8 @@ fn multiples(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
         let (Some(interval), Some(factor)) = row else { return Ok(None) };
         multiple(interval, factor).map(Some).ok_or_else(|| {
             exec_datafusion_err!(
-                "a multiple of an interval does not fit its type; hours and shorter units end at 292 years"
+                "a multiple of an interval {}; hours and shorter units end at 292 years",
+                OVERFLOWS
             )
         })
     });

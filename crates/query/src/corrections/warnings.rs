@@ -16,7 +16,7 @@ use datafusion::{
     optimizer::{AnalyzerRule, analyzer::resolve_grouping_function::ResolveGroupingFunction},
 };
 use lineate_node::sql::QueryDoubts;
-use lineate_types::{DIVIDED_LENGTH, Notice, NoticeCode};
+use lineate_types::{Notice, NoticeCode};
 
 use super::{
     Rules,
@@ -30,6 +30,7 @@ use super::{
 
 const DIVISION: &str =
     "`/` of two integers drops the fraction, so 3 / 12 is 0; write `CAST(a AS DOUBLE) / b` for 0.25";
+const DIVIDED_LENGTH: &str = "a length or a position in a list is divided as an integer here, so `/` drops the fraction; write `CAST(a AS DOUBLE) / b` to keep it, or cast the length to `BIGINT` to drop it";
 const CARET: &str = "`^` of two integers is their exclusive or, so 3 ^ 2 is 1; write `power(a, b)` for 9";
 const MONTHS: &str = "in a comparison of lengths, a month has 30 days and a year 360; for the calendar, compare times, as in `born + INTERVAL '18 years' <= asked`";
 const TEXT_AS_INTEGER: &str = "text beside an integer is read as an integer, which fails for a text such as '7.5'; cast the text, as in `coalesce(CAST(doc ->> 'a' AS DOUBLE), 0)`";
@@ -37,6 +38,24 @@ const ORDER_OF_TEXTS: &str = "a field of JSON is ordered as a text here, so 12 i
 const FIRST_ITEM: &str = "lists start at 1, so `list[0]` is always null; write `list[1]` for the first item";
 /// A product gets a warning if its type has fewer digits before the point.
 const AMOUNT_DIGITS: u8 = 12;
+
+/// A division of integers, one of which is a length.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DividedLength {
+    /// Up to the sixth revision, its quotient can have had a fraction.
+    LosesFraction,
+    /// A quotient of two unsigned lengths never had a fraction.
+    Unsigned,
+}
+
+impl DividedLength {
+    pub(crate) const fn warning(self) -> &'static str {
+        match self {
+            Self::LosesFraction => DIVIDED_LENGTH,
+            Self::Unsigned => DIVISION,
+        }
+    }
+}
 
 /// The warnings about the expression of a feature or a rule, before its types are coerced.
 pub(crate) fn of_written(written: Expr, schema: &DFSchema, rules: Rules) -> EngineResult<Vec<Notice>> {
@@ -170,9 +189,9 @@ pub(crate) fn of_lost_digits(
     Ok(with_types(written, rules).and_then(|typed| lost::in_plan(&typed, is_stored, averages_of)))
 }
 
-/// The warning if a plan divides with a length as integers, as it does if the length is a column of a subquery. Up to the sixth revision,
+/// Whether a plan divides with a length as integers, as it does if the length is a column of a subquery. Up to the sixth revision,
 /// most of these quotients had a fraction, and an ad hoc query cannot keep that revision. It takes the plan before its analysis.
-pub(crate) fn of_divided_lengths(written: &LogicalPlan, rules: Rules) -> EngineResult<Option<String>> {
+pub(crate) fn of_divided_lengths(written: &LogicalPlan, rules: Rules) -> EngineResult<Option<DividedLength>> {
     if !has_part(written, is_length)? {
         return Ok(None);
     }
@@ -186,9 +205,12 @@ pub(crate) fn of_divided_lengths(written: &LogicalPlan, rules: Rules) -> EngineR
                 if matches!(part, Expr::BinaryExpr(both) if both.op == Operator::Divide)
                     && is_made_of_length(part, &lengths, &schema)?
                 {
-                    // A quotient of two unsigned lengths never had a fraction.
                     let is_signed = part.get_type(&schema)?.is_signed_integer();
-                    found = if is_signed { Some(DIVIDED_LENGTH) } else { found.or(Some(DIVISION)) };
+                    found = if is_signed {
+                        Some(DividedLength::LosesFraction)
+                    } else {
+                        found.or(Some(DividedLength::Unsigned))
+                    };
                 }
                 Ok(TreeNodeRecursion::Continue)
             })?;
@@ -208,7 +230,7 @@ pub(crate) fn of_divided_lengths(written: &LogicalPlan, rules: Rules) -> EngineR
         }
         Ok(Transformed::no(operator))
     })?;
-    Ok(found.map(str::to_owned))
+    Ok(found)
 }
 
 /// Whether an integer, or a list of them, is computed of a length, or of a column with one of some names. A cast, a condition, a count or

@@ -20,7 +20,7 @@ use datafusion::{
     sql::{parser::Statement, sqlparser::ast},
 };
 use lineate_node::sql::{CAST_TO_TIME, QueryDoubts};
-use lineate_types::{Name, ViewId};
+use lineate_types::{LOST_FRACTION, Name, QUERY_WARNINGS, ViewId};
 
 use super::{
     catalog::Schemas, derivation, functions, separate_keys, session::Session, table::Table, wildcard,
@@ -28,7 +28,9 @@ use super::{
 use crate::{
     Error, Result, additions,
     corrections::{
-        Rules, can_get_quotients, has_float, has_quotients, relational, warnings, with_written_names,
+        Rules, can_get_quotients, has_float, has_quotients, relational,
+        warnings::{self, DividedLength},
+        with_written_names,
     },
     plan_checks,
     protocol::{Averages, Sources},
@@ -184,15 +186,27 @@ impl Planned {
     }
 
     /// What the author of an ad hoc query should know. These are only the warnings of results that are probably wrong.
-    pub(super) fn ad_hoc_warnings(&self) -> Result<Vec<String>> {
+    /// Returns them as entries for the metadata of its columns.
+    pub(super) fn ad_hoc_warnings(&self) -> Result<Vec<(String, String)>> {
         let rules = Rules::of(self.session.revision);
-        let (mut plans, mut lost_digits, mut divided_lengths) = (vec![self.plan.clone()], None, None);
+        let (mut plans, mut lost_digits) = (vec![self.plan.clone()], None);
+        let mut divided_lengths: Option<DividedLength> = None;
         while let Some(plan) = plans.pop() {
             lost_digits = lost_digits.or(warnings::of_lost_digits(&plan, rules, false, averages_of)?);
             divided_lengths = divided_lengths.or(warnings::of_divided_lengths(&plan, rules)?);
             plans.extend(queries_in_arguments(&plan)?);
         }
-        Ok(lost_digits.into_iter().chain(divided_lengths).collect())
+
+        let of_lengths = divided_lengths.map(|divided| divided.warning().to_owned());
+        let lines: Vec<String> = lost_digits.into_iter().chain(of_lengths).collect();
+        let mut entries = Vec::new();
+        if !lines.is_empty() {
+            entries.push((QUERY_WARNINGS.to_owned(), lines.join("\n")));
+        }
+        if let Some(divided @ DividedLength::LosesFraction) = divided_lengths {
+            entries.push((LOST_FRACTION.to_owned(), divided.warning().to_owned()));
+        }
+        Ok(entries)
     }
 
     /// See [`super::copied_columns::origins`].

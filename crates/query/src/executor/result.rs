@@ -8,7 +8,6 @@ use datafusion::{
     physical_plan::{ExecutionPlan, execute_stream},
 };
 use futures::TryStreamExt;
-use lineate_types::QUERY_WARNINGS;
 
 use super::{host::Host, plain, planned::Planned, table::ScanExec};
 use crate::{Error, Result, protocol::ToHost, value_sizes::rows_bytes};
@@ -33,8 +32,8 @@ pub(super) async fn describe(host: &Host, mut planned: Planned) -> Result<()> {
     host.send(&ToHost::Inputs(planned.tables()?), None)?;
     let parameters = planned.parameter_types()?;
     let mut columns = plain::schema(planned.columns().await?.as_ref());
-    if !warnings.is_empty() {
-        Arc::make_mut(&mut columns).metadata.insert(QUERY_WARNINGS.to_owned(), warnings.join("\n"));
+    for (key, value) in warnings {
+        Arc::make_mut(&mut columns).metadata.insert(key, value);
     }
     send_schema(host, &ToHost::Parameters, parameters)?;
     send_schema(host, &ToHost::Columns, columns)

@@ -284,6 +284,7 @@ fn message(result: CheckResult) -> v1::CheckResult {
 }
 
 fn finding_message(finding: Finding) -> CheckFinding {
+    let is_uncompared = finding.is_uncompared();
     let Finding { column, state, statistic, value, limit, window, detail, cause, .. } = finding;
     let mut message = CheckFinding {
         column,
@@ -294,6 +295,7 @@ fn finding_message(finding: Finding) -> CheckFinding {
         window_us: window.map(|window| window.0),
         detail: detail.unwrap_or_default(),
         cause: String::new(),
+        is_uncompared,
     };
     add_cause(&mut message, cause);
     message

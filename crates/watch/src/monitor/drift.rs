@@ -16,7 +16,11 @@ use super::{
     names_column,
     served::{Served, ServedColumn},
 };
-use crate::{Finding, LEAST_ROWS, Present, Result, State, blocking, parts::Parts, result::FindingCode};
+use crate::{
+    Finding, LEAST_ROWS, Present, Result, State, blocking,
+    parts::Parts,
+    result::{FindingCode, NOT_COMPARED},
+};
 
 /// The most windows that are read to find the start of a failure. If none of them is within all limits, that is a failure, too.
 const MOST_WINDOWS: usize = 14;
@@ -200,7 +204,11 @@ impl Earlier {
             (Aspect::Value, statistic) | (_, statistic @ "missing") => statistic.to_owned(),
             (_, statistic) => format!("{statistic} ({})", aspect.as_str()),
         };
-        let code = (state == State::Passed && worst.is_above()).then_some(FindingCode::FirstTimeAbove);
+        let code = if worst.is_above() {
+            (state == State::Passed).then_some(FindingCode::FirstTimeAbove)
+        } else {
+            column.why_not_compared().is_some().then_some(FindingCode::NotCompared)
+        };
         Finding {
             code,
             ..Finding::new(name, state, detail).measured(&statistic, worst.value, Some(worst.limit))
@@ -246,7 +254,7 @@ fn coverage_caveats(
 fn remark(column: &ServedColumn) -> String {
     let has_trend = column.feature.aspects.iter().any(|(_, reference)| reference.has_trend());
     match column.why_not_compared() {
-        Some(why) => format!("not compared: {why}"),
+        Some(why) => format!("{NOT_COMPARED}: {why}"),
         None if column.has_unreachable_limit() => "a learned limit is too high to fail".to_owned(),
         None if has_trend && column.stated.is_none() => {
             "its limits follow its trend in the training set".to_owned()
