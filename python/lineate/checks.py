@@ -200,8 +200,8 @@ def _outcome(finding: Any, actions: Any) -> dict[str, Any]:
     return numbers | texts | {"window": _time(finding, "window_us")}
 
 
-def _time(message: Any, field: str) -> Time | None:
-    return from_us(getattr(message, field)) if message.HasField(field) else None
+def _time(message: Any, name: str) -> Time | None:
+    return from_us(getattr(message, name)) if message.HasField(name) else None
 
 
 def _is_metric(finding: CheckFinding) -> bool:

@@ -17,8 +17,10 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::{
-    commit::stored_errors::{IS_GONE, StoredError},
-    commit::{FileOutcome, RejectedFile, SourceWriter},
+    commit::{
+        FileOutcome, RejectedFile, SourceWriter,
+        stored_errors::{IS_GONE, StoredError},
+    },
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
     mirror,
     misfit::Misfit,
