@@ -37,7 +37,7 @@ pub enum RowsPayload {
 }
 
 /// The result of a push.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct PushSummary {
     /// The session it used.
     pub session: Session,
