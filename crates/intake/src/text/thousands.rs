@@ -52,7 +52,7 @@ impl Points {
                 self.doubtful.get_or_insert_with(|| text.to_owned());
                 self.is_padded |= text.ends_with('0');
             }
-            Some(_) => self.has_comma = unsigned.contains('.'),
+            Some(_) => self.has_decimal_mark = unsigned.contains('.'),
         }
     }
 
