@@ -78,7 +78,7 @@ fn converted<'n>(
             Error::MissingColumn {
                 column: name.to_string(),
                 expected: data_type.to_string(),
-                owner: "the request".to_owned(),
+                owner: "the request".into(),
                 hint: phrase!("; every row needs all columns{}", hint(name.as_str(), present)),
                 code: missing,
             }

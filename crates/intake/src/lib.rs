@@ -20,7 +20,7 @@
 //!
 //! Invariants:
 //! - every value is converted exactly, or the whole batch is rejected; what is ambiguous is never guessed;
-//! - nothing is left out, filled in, rounded, renamed or converted to another kind of type without a [`Notice`];
+//! - nothing is left out, filled in, rounded, renamed or converted to another kind of type without a [`Notice`](lineate_types::Notice);
 //! - an error names the column, what was expected and what was found; for a value also the row or line,
 //!   counted from 1, and for a file its name;
 //! - malicious input causes an error, never a panic. Memory is limited in proportion to the size of the input.

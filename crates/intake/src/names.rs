@@ -246,7 +246,7 @@ impl Intake {
         Error::MissingColumn {
             column: column.name.clone(),
             expected: column.data_type.to_string(),
-            owner: self.owner().to_owned(),
+            owner: self.owner().into(),
             hint: phrase!("; every row needs all columns{hint}"; hint = hint),
             code: ErrorCode::MissingColumn,
         }

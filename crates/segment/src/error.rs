@@ -46,8 +46,8 @@ pub enum Error {
         column: String,
         /// Its type.
         expected: String,
-        /// What it belongs to: a view version, a spine, a struct.
-        owner: String,
+        /// What it belongs to: a view version, a spine, a struct. A `String` would make every `Result` above this crate larger.
+        owner: Box<str>,
         /// Advice that begins with a semicolon, such as "did you mean" with the nearest existing name; or empty.
         hint: Phrase,
         /// `MissingColumn`, or what is missing if it is something special.

@@ -322,7 +322,7 @@ impl SpineIntake {
             Some(missing) => Err(Error::MissingColumn {
                 column: missing.to_owned(),
                 expected: self.wanted(missing).map_or(String::new(), |wanted| wanted.to_string()),
-                owner: OWNER.to_owned(),
+                owner: OWNER.into(),
                 hint: match hint(missing, present) {
                     near if missing == self.time_column => time_hint(missing, &near, times),
                     near => near.into(),
