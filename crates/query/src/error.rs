@@ -22,6 +22,9 @@ pub(crate) enum Error {
     /// An error that advises an action, or has a code for clients.
     #[error(transparent)]
     Problem(#[from] Problem),
+    /// A result does not fit its type. A query with this error is tried again with wide quotients.
+    #[error("{0}")]
+    Overflow(String),
     /// There is no such table.
     #[error("{0}")]
     NotFound(String),
@@ -100,7 +103,7 @@ impl Error {
 impl HasKind for Error {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Invalid(_) => ErrorKind::Invalid,
+            Self::Invalid(_) | Self::Overflow(_) => ErrorKind::Invalid,
             Self::NotFound(_) => ErrorKind::NotFound,
             Self::Forbidden(_) => ErrorKind::PermissionDenied,
             Self::TimedOut(_) | Self::Idle(_) => ErrorKind::ResourceExhausted,
@@ -137,6 +140,7 @@ impl From<DataFusionError> for Error {
         // Operators share errors and add context to them. What matters is where they come from.
         let (kind, message) = match error.find_root() {
             DataFusionError::External(cause) => match cause.downcast_ref::<Self>() {
+                Some(Self::Overflow(why)) => return Self::Overflow(why.clone()),
                 Some(own) => return Self::from_parts(own.kind(), own.code(), own.phrase()),
                 // Such as a regular expression that is none.
                 None => (ErrorKind::Invalid, cause.to_string()),
@@ -161,6 +165,7 @@ impl From<DataFusionError> for Error {
             DataFusionError::IoError(cause) => of_temporary_file(cause),
             DataFusionError::ArrowError(cause, _) => match cause.as_ref() {
                 ArrowError::IoError(_, cause) => of_temporary_file(cause),
+                overflow @ ArrowError::ArithmeticOverflow(_) => return Self::Overflow(of_value(overflow)),
                 other => (ErrorKind::Invalid, of_value(other)),
             },
             DataFusionError::SchemaError(cause, _) => (ErrorKind::Invalid, as_written(&of_schema(cause))),
@@ -180,9 +185,6 @@ impl From<DataFusionError> for Error {
 
 /// Ends the refusal of memory that other queries have taken.
 pub(crate) const BESIDE_OTHER_QUERIES: &str = "while other queries run; try again later";
-
-/// Is in the error of an overflow, which the engine passes on only as text. A query with one is tried again with wide quotients.
-pub(crate) const OVERFLOWS: &str = "does not fit its type";
 
 /// Follows the function in the message about arguments that fit none of its signatures.
 const NO_SIGNATURE: &str = " failed to match any signature";

@@ -16,11 +16,11 @@ use arrow::{
 };
 use datafusion::{
     common::{exec_datafusion_err, exec_err, utils::take_function_args},
-    error::Result as EngineResult,
+    error::{DataFusionError, Result as EngineResult},
 };
 
 use super::function::{Function, Parameter};
-use crate::{corrections::check_calendar, error::OVERFLOWS};
+use crate::{Error, corrections::check_calendar};
 
 pub(super) const MULTIPLY_INTERVAL: &str = "multiply_interval";
 /// Up to here, a time is in the calendar with any offset.
@@ -248,10 +248,9 @@ fn multiples(arguments: &[ArrayRef]) -> EngineResult<ArrayRef> {
     let products = rows.map(|row| -> EngineResult<Option<IntervalMonthDayNano>> {
         let (Some(interval), Some(factor)) = row else { return Ok(None) };
         multiple(interval, factor).map(Some).ok_or_else(|| {
-            exec_datafusion_err!(
-                "a multiple of an interval {}; hours and shorter units end at 292 years",
-                OVERFLOWS
-            )
+            let why =
+                "a multiple of an interval does not fit its type; hours and shorter units end at 292 years";
+            DataFusionError::External(Box::new(Error::Overflow(why.to_owned())))
         })
     });
     Ok(Arc::new(products.collect::<EngineResult<IntervalMonthDayNanoArray>>()?))

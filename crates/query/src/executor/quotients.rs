@@ -21,7 +21,7 @@ use super::{
     plain,
     result::{send_rows, send_schema},
 };
-use crate::{Error, Result, error::OVERFLOWS, protocol::ToHost, value_sizes::rows_bytes};
+use crate::{Error, Result, protocol::ToHost, value_sizes::rows_bytes};
 
 /// So much of a result is held back, because a statement cannot begin again after its first row was sent.
 const HELD_BYTES: usize = 4 * 1024 * 1024;
@@ -73,10 +73,13 @@ fn advise_wide_quotients(why: &str) -> Error {
     Problem::invalid(text).with_code(ErrorCode::NeedsWideQuotients).into()
 }
 
-/// The engine has no type for these errors.
 fn is_overflow(error: &Error) -> bool {
-    matches!(error, Error::Engine { kind: ErrorKind::Invalid, message }
-        if message.contains("Decimal128") || message.contains(OVERFLOWS))
+    match error {
+        Error::Overflow(_) => true,
+        // The engine has no type for a decimal that has too many digits.
+        Error::Engine { kind: ErrorKind::Invalid, message } => message.contains("Decimal128"),
+        _ => false,
+    }
 }
 
 impl Sending<'_> {

@@ -24,7 +24,7 @@ use super::{
     alternatives, bits, decimals,
     kernel::{ANY, Kernel},
 };
-use crate::{corrections::Rules, error::OVERFLOWS};
+use crate::corrections::Rules;
 
 /// Holds every `uint64`. The engine also uses it if a `uint64` meets a signed integer.
 pub(super) const WHOLE_DECIMAL: DataType = DataType::Decimal128(20, 0);
@@ -333,6 +333,6 @@ fn with_advice(error: ArrowError) -> ArrowError {
     let ArrowError::ArithmeticOverflow(what) = error else { return error };
     let operation = what.trim_start_matches("Overflow happened on: ");
     ArrowError::ArithmeticOverflow(format!(
-        "{operation} {OVERFLOWS}; cast an operand to DOUBLE, or an integer to DECIMAL(38, 0)"
+        "{operation} does not fit its type; cast an operand to DOUBLE, or an integer to DECIMAL(38, 0)"
     ))
 }

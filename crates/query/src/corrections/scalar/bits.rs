@@ -18,7 +18,6 @@ use datafusion::{
 };
 
 use super::{kernel::Kernel, replace};
-use crate::error::OVERFLOWS;
 
 /// Holds signed and unsigned integers.
 const WIDE: DataType = DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0);
@@ -73,7 +72,7 @@ pub(super) fn compute(
         Arc::new(results.collect::<Result<Decimal128Array, ArrowError>>()?.with_data_type(WIDE));
     cast_with_options(&wide, lefts.data_type(), &CastOptions { safe: false, ..CastOptions::default() }).map_err(|_| {
         ArrowError::ArithmeticOverflow(
-            format!("the result of `<<` {OVERFLOWS}; drop the upper bits with `&` first, or cast the value to BIGINT UNSIGNED"),
+            "the result of `<<` does not fit its type; drop the upper bits with `&` first, or cast the value to BIGINT UNSIGNED".to_owned(),
         )
     })
 }
