@@ -65,7 +65,7 @@ pub use hash_prefix::HashPrefix;
 pub use id::{Bucket, BucketRange, BucketRanges, GroupId, HistoryId, ViewId};
 pub use key::{EntityKey, KEY_FORMAT_VERSION, KeyError, KeyType, KeyValue};
 pub use known_after::KnownAfter;
-pub use message::{Action, Notice, NoticeCode, Phrase, Severity};
+pub use message::{Action, Notice, NoticeCode, Phrase, Severity, StoredMeaning, read_stored_text};
 pub use name::{Name, NameError, VersionedName};
 pub use node_ref::{NodeKind, NodeRef, ParseNodeRefError};
 pub use past::Past;

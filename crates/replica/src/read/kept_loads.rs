@@ -10,14 +10,9 @@ use lineate_state::{
     command::{WithdrawalKind, WithdrawnRows},
     meta::{LoadState, Withdrawal},
 };
-use lineate_types::{Hash, MatchMode, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, MatchMode, StoredMeaning, TimestampUs, ViewDefinition, read_stored_text};
 
 use crate::{Error, Result, blobs::OpenedText, replica::Replica};
-
-/// The note of a file's withdrawal begins with this, and then with the record of the file.
-pub const FILE_WITHDRAWAL_NOTE: &str = "for its file ";
-/// The note of a rewrite that only removes rows begins with this.
-const REMOVAL_NOTE: &str = "earlier rows were rewritten by the remaining rows of ";
 
 /// The times for which mode `known` would miss the rows that stayed, because their view has no created time.
 #[derive(Default)]
@@ -155,18 +150,14 @@ fn withdrawal_kind_at(
     let Some(note) = assertion.value else { return Ok(None) };
     drop(meta);
 
-    // The note of a replacement is the caller's own reason, which can begin with the same words. But it does not go on with a record.
-    let names_file = |text: &[u8]| {
-        let rest = str::from_utf8(text).ok().and_then(|text| text.strip_prefix(FILE_WITHDRAWAL_NOTE));
-        rest.and_then(|rest| rest.split(": ").next()).is_some_and(|record| record.parse::<Hash>().is_ok())
+    let says = |text: &[u8], meaning: StoredMeaning| {
+        read_stored_text(&String::from_utf8_lossy(text)).contains(&meaning)
     };
     Ok(Some(match (is_rewrite, replica.open_text(note)?) {
-        (true, OpenedText::Text(text)) if !text.starts_with(REMOVAL_NOTE.as_bytes()) => {
-            WithdrawalKind::Replay
-        }
+        (true, OpenedText::Text(text)) if !says(&text, StoredMeaning::RemovedRows) => WithdrawalKind::Replay,
         // Without its note, a rewrite may be a removal. Mode `known` then refuses, instead of missing rows.
         (true, _) => WithdrawalKind::Removal,
-        (false, OpenedText::Text(text)) if names_file(&text) => WithdrawalKind::File,
+        (false, OpenedText::Text(text)) if says(&text, StoredMeaning::WithdrawnFile) => WithdrawalKind::File,
         (false, OpenedText::Erased) if has_fewer_files => WithdrawalKind::File,
         (false, _) => WithdrawalKind::Whole,
     }))

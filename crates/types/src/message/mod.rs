@@ -8,14 +8,17 @@
 //! clients in other languages show the text as it is. Python and the definitions in YAML put their own terms in the place of each action.
 //!
 //! Deliberately absent: decisions by the words of a text. Programs look at a [`NoticeCode`] or an [`ErrorCode`](crate::ErrorCode).
+//! Only [`read_stored_text`] reads words, for records that have nothing else.
 
 mod action;
 mod code;
 mod notice;
 mod phrase;
+mod stored_text;
 mod template;
 
 pub use action::Action;
 pub use code::{NoticeCode, Severity};
 pub use notice::Notice;
 pub use phrase::Phrase;
+pub use stored_text::{StoredMeaning, read_stored_text};

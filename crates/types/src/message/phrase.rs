@@ -2,7 +2,7 @@
 
 use std::{fmt, mem, ops::Deref};
 
-use super::Action;
+use super::{Action, StoredMeaning, read_stored_text};
 
 /// A message or a part of one. Its text contains [`Action::text`] of each of its actions.
 ///
@@ -46,10 +46,12 @@ impl Phrase {
     }
 
     /// Reads a text that was stored without its actions, such as the result of a check or the error of a source.
-    ///
-    /// This is the only function that finds actions by their words. A text that was never stored keeps its actions instead.
     pub fn from_stored(text: &str) -> Self {
-        Self::with_actions(text, text.split('`').filter_map(Action::parse))
+        let actions = read_stored_text(text).into_iter().filter_map(|meaning| match meaning {
+            StoredMeaning::Advice(action) => Some(action),
+            _ => None,
+        });
+        Self::with_actions(text, actions)
     }
 
     /// The phrases in their order, with a separator between them.

@@ -9,7 +9,7 @@ mod rivals;
 use std::{collections::BTreeMap, sync::Arc};
 
 use lineate_bulk::{LoadCommit, StagedLoad, StagedWithdrawal};
-use lineate_replica::{Cancellation, ErasedKeys, Replica, read::FILE_WITHDRAWAL_NOTE};
+use lineate_replica::{Cancellation, ErasedKeys, Replica};
 use lineate_segment::versions::RowOrder;
 use lineate_state::{
     LoadId, Refusal,
@@ -191,7 +191,8 @@ impl FileWithdrawal {
         }
         // The record instead of the path, which must stay erasable.
         let separator = if request.reason.is_empty() { "" } else { ": " };
-        let reason = format!("{FILE_WITHDRAWAL_NOTE}{}{separator}{}", file.record, request.reason);
+        // Below level 20, where a withdrawal cannot state its kind, `read_stored_text` knows it by these words.
+        let reason = format!("for its file {}{separator}{}", file.record, request.reason);
         Ok(PreparedRows {
             withdrawal: WithdrawRequest { rows: WithdrawnRows::Load(id), reason }
                 .stage(replica, WithdrawalKind::File),

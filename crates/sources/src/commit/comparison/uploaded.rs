@@ -143,7 +143,7 @@ async fn rewrite(
     let plan = spawn_blocking(move || {
         let (rules, origins) = planning.rules(&version, up_to);
         let mut comparison = planning.comparison(&version, &origins, up_to, &erased_keys)?;
-        // Below level 20, where a withdrawal cannot state its kind, `KnownTimeGaps` knows the rewrite by these words.
+        // Below level 20, where a withdrawal cannot state its kind, `read_stored_text` knows the rewrite by these words.
         comparison.origin = format!("remaining rows of {}", planning.how.name);
         comparison.plan_rewrite(&rules, &origins)
     });
