@@ -18,7 +18,7 @@ use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, SessionPosition, ViewDefinition, ViewId};
 
 use crate::{
-    Error, Position, Result, codec,
+    Error, Position, Refusal, Result, codec,
     command::{
         Advance, ChangeObjects, Command, Import, Load, Reply, Request, StreamedFrom, ViewPosition, Withdraw,
         Write,
@@ -263,7 +263,7 @@ fn unfilled_copies(rows: &Rows, views: &[ViewDefinition]) -> BTreeSet<HistoryId>
 }
 
 /// Executes a command, and remembers the reply in its session. If the request was applied before, returns the first
-/// reply instead. A rejection of an outdated command is not remembered ([`crate::Refusal::is_outdated`]).
+/// reply instead. A rejection of an outdated command is not remembered ([`Refusal::is_outdated`]).
 fn apply_once<P: Parts>(
     parts: &mut P,
     at: Position,
@@ -282,7 +282,16 @@ fn apply_once<P: Parts>(
     let reply = match execute(parts) {
         Ok(reply) => reply,
         Err(error @ (Error::Corrupt { .. } | Error::TooNew { .. })) => return Err(error),
-        Err(error) => Reply::Refused(error.into()),
+        Err(error) => {
+            let mut refusal = Refusal::from(error);
+            // The reply is part of the state, which must be the same on nodes of an earlier release.
+            if let Refusal::Other { actions, .. } = &mut refusal
+                && parts.meta().level() < Level::V0_20
+            {
+                *actions = None;
+            }
+            Reply::Refused(refusal)
+        }
     };
     let answer = Answer::new(&reply);
     let is_outdated = matches!(&reply, Reply::Refused(refusal) if refusal.is_outdated());

@@ -38,7 +38,7 @@ pub use apply::source::{PreparedStep, apply_step};
 pub use apply::{Answer, Parts, PreparedPart, PreparedWrite, Store, apply, apply_write};
 pub use error::{Error, Result};
 pub use id::{LoadId, RunNumber};
-pub use refusal::Refusal;
+pub use refusal::{Refusal, StoredAction};
 pub use state_hash::StateHasher;
 
 /// The position of a command in the log.

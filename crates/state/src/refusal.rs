@@ -1,5 +1,7 @@
 //! The reasons why a command is rejected. They are part of the reply, so they are the same on every replica.
 
+use std::collections::BTreeMap;
+
 use lineate_types::{Action, ErrorKind, HasKind, Hash, HistoryId, Phrase, SessionId};
 use minicbor::{Decode, Encode};
 
@@ -19,6 +21,9 @@ pub enum Refusal {
         /// The message.
         #[n(1)]
         message: String,
+        /// The actions that the message names. `None` below level 20.
+        #[n(2)]
+        actions: Option<Vec<StoredAction>>,
     },
     /// The catalog has changed since the definitions were planned.
     #[error("the catalog has changed since the plan was made; nothing was applied, plan again")]
@@ -146,7 +151,38 @@ pub enum Refusal {
     PositionChanged,
 }
 
+/// An [`Action`] as a reply keeps it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct StoredAction {
+    #[n(0)]
+    name: String,
+    /// By the names of their parameters.
+    #[n(1)]
+    arguments: BTreeMap<String, String>,
+}
+
+impl StoredAction {
+    fn new(action: &Action) -> Self {
+        let arguments =
+            action.arguments().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
+        Self { name: action.name().to_owned(), arguments: arguments.collect() }
+    }
+
+    /// `None` if it is of a later release.
+    fn to_action(&self) -> Option<Action> {
+        Action::from_parts(&self.name, |parameter| self.arguments.get(parameter).cloned())
+    }
+}
+
 impl Refusal {
+    /// A refusal that callers only pass on.
+    pub fn other(kind: ErrorKind, message: &Phrase) -> Self {
+        // An action that is cut off goes too, so that the size of the reply stays bounded.
+        let shown = Phrase::with_actions(shortened(message.to_string()), message.actions().to_vec());
+        let actions = shown.actions().iter().map(StoredAction::new).collect();
+        Self::Other { kind: kind.as_str().into(), message: shown.to_string(), actions: Some(actions) }
+    }
+
     /// Whether the command was based on outdated state. The caller can create a new command for the same request. So
     /// this rejection is not remembered, and does not use up the sequence number of the request.
     pub const fn is_outdated(&self) -> bool {
@@ -196,8 +232,10 @@ impl HasKind for Refusal {
 
     fn actions(&self) -> Vec<Action> {
         match self {
-            // Sessions store the replies to commands, and these have only the text.
-            Self::Other { message, .. } => Phrase::from_stored(message).actions().to_vec(),
+            Self::Other { actions: Some(actions), .. } => {
+                actions.iter().filter_map(StoredAction::to_action).collect()
+            }
+            Self::Other { message, actions: None, .. } => Phrase::from_stored(message).actions().to_vec(),
             _ => Vec::new(),
         }
     }
@@ -218,9 +256,7 @@ impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         match error {
             Error::Refused(refusal) => refusal,
-            error => {
-                Self::Other { kind: error.kind().as_str().into(), message: shortened(error.to_string()) }
-            }
+            error => Self::other(error.kind(), &error.phrase()),
         }
     }
 }

@@ -188,8 +188,6 @@ fn feature_type(field: &Field, keeps_unsigned: bool) -> Option<DataType> {
 fn state_error(error: Error) -> StateError {
     match error.kind() {
         ErrorKind::Invalid | ErrorKind::NotFound => Problem::invalid(error.phrase()).into(),
-        kind => {
-            lineate_state::Refusal::Other { kind: kind.as_str().into(), message: error.to_string() }.into()
-        }
+        kind => lineate_state::Refusal::other(kind, &error.phrase()).into(),
     }
 }

@@ -334,7 +334,7 @@ fn row_erasures() -> [RowErasureStep; 5] {
 fn refusals() -> Vec<Refusal> {
     let (history, session) = (HistoryId(2), SessionId(7));
     vec![
-        Refusal::Other { kind: "invalid".into(), message: "why".into() },
+        Refusal::Other { kind: "invalid".into(), message: "why".into(), actions: None },
         Refusal::CatalogChanged,
         Refusal::FileAlreadyLoaded,
         Refusal::RunNotFrozen { history, run: RunNumber(6) },
