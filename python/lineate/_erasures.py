@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from . import _wire
+from ._actions import with_actions
 from ._client import Client, warn
 from ._times import from_us
 from .definitions import Duration, duration_us
@@ -26,10 +27,10 @@ def request_erasure(
     afterwards = ", and keep later ones out" if for_good else ""
     _confirm(f"Erase all rows of these keys of {entity} permanently within {within}{afterwards}?", yes)
     scheduled = client.change("Exclusions.Schedule" if for_good else "Erasures.Schedule", request)
-    left = list(scheduled.left)
+    left = _places_left(scheduled)
     if scheduled.needs_sweep:
         swept = client.connection.follow_again("Erasures.Sweep", _wire.SweepRequest(entities=request.entities), None)
-        left = list(swept.left)
+        left = _places_left(swept)
         if swept.models:
             left.append(f"these models may have to be trained again: {', '.join(swept.models)}")
     warn((), left)
@@ -39,7 +40,7 @@ def request_erasure(
 def sweep_erasures(client: Client, *, yes: bool) -> None:
     """Erases the keys of all waiting requests, and waits for that."""
     _confirm("Erase the rows of all waiting requests permanently now?", yes)
-    warn((), client.connection.follow_again("Erasures.Sweep", _wire.SweepRequest(), None).left)
+    warn((), _places_left(client.connection.follow_again("Erasures.Sweep", _wire.SweepRequest(), None)))
 
 
 def admit(client: Client, entity: str, keys: Iterable[object], *, order: str) -> None:
@@ -48,6 +49,11 @@ def admit(client: Client, entity: str, keys: Iterable[object], *, order: str) ->
     request = _wire.AdmitRequest(order=order)
     _add_keys(request, client.reference(entity), keys)
     client.change("Exclusions.Admit", request)
+
+
+def _places_left(report: Any) -> list[str]:
+    """What an erasure does not reach, and what to do about it in the terms of this package."""
+    return [with_actions(place, report.actions) for place in report.left]
 
 
 def _confirm(question: str, yes: bool) -> None:

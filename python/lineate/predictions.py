@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, SupportsFloat
 import pyarrow as pa
 
 from . import _columns, _fork, _types, _wire
+from ._actions import with_actions
 from ._values import plain
 from .batch import FeatureBatch
 from .definitions import Duration, duration_us
@@ -235,7 +236,7 @@ class _Table:
             is_news = notice.code in ("redefined", "column_renamed", "rows_held")
             if is_news and notice.message not in self._warned:
                 self._warned.add(notice.message)
-                _log.warning("%s", notice.message)
+                _log.warning("%s", with_actions(notice.message, notice.actions))
 
 
 class _Writer:

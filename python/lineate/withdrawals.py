@@ -6,11 +6,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import _wire
+from ._actions import with_actions
 from ._client import Client, warn
 from ._connection import Retry
 from ._times import Time, from_us
 from .errors import ConflictError
 from .plan import is_confirmed
+
+_REFRESHES = {"refresh_for", "refresh_again", "refresh_outdated_of"}
+"""The actions that compute a refresh again."""
 
 
 @dataclass(frozen=True)
@@ -47,6 +51,8 @@ class Withdrawal:
     """The entries of these lists that are only possibly affected. The others are affected."""
     incomplete: str | None = None
     """Why the lists may lack something. `None` if they are complete."""
+    _steps: dict[str, list[Any]] = field(default_factory=dict, repr=False, compare=False)
+    """The actions of each command in `computed`."""
 
     @classmethod
     def of(cls, message: Any) -> Withdrawal:
@@ -61,6 +67,7 @@ class Withdrawal:
             {load.load: load.command for load in message.computed},
             [PossiblyAffected(one.node, one.reason, list(one.models)) for one in message.possibly_affected],
             message.incomplete or None,
+            {load.load: list(load.actions) for load in message.computed},
         )
 
     def __str__(self) -> str:
@@ -68,14 +75,19 @@ class Withdrawal:
             "read by": self.services,
             "training sets": self.datasets,
             "models": self.models,
-            "computed loads, which stay": [f"{load} (`{command}`)" for load, command in self.computed.items()],
+            "computed loads, which stay": [f"{load} ({self._advice(load)})" for load in self.computed],
             "only possibly affected": [one.node for one in self.possibly_affected],
             "not complete": [self.incomplete] if self.incomplete else [],
         }
-        if any("lineate refresh" in command for command in self.computed.values()):
+        if any(step.name in _REFRESHES for steps in self._steps.values() for step in steps):
             lists["to replace all refreshes among them"] = ["`store.refresh_outdated()`"]
         first = f"{'withdrawn' if self.at else 'to be withdrawn'}: {self.title}, {self.rows:,} rows"
         return "\n".join([first, *(f"  {what}: {', '.join(names)}" for what, names in lists.items() if names)])
+
+    def _advice(self, load: str) -> str:
+        """The command of a computed load, in the terms of this package."""
+        steps = self._steps.get(load, [])
+        return with_actions(", then ".join(step.text for step in steps), steps) or f"`{self.computed[load]}`"
 
 
 def withdraw(

@@ -70,3 +70,15 @@ def test_only_the_listed_actions_of_a_text_are_replaced() -> None:
         'say `files=FileOptions(nulls=["a\\"b"])` or `--later`, or add `offset: 1h` (in Python, `offset="1h"`); '
         "`--again` is a value"
     )
+
+
+def test_a_withdrawal_shows_the_steps_for_a_computed_load_as_calls() -> None:
+    withdraw = _wire.Action(name="withdraw", arguments={"node": "load:l2"}, text="`lineate withdraw load:l2`")
+    fill = _wire.Action(name="fill_from", arguments={"view": "b", "source": "a"}, text="`lineate fill b --from a`")
+    report = _wire.WithdrawalReport(title="load:l1")
+    report.computed.add(
+        load="load:l2", command="lineate withdraw load:l2 && lineate fill b --from a", actions=[withdraw, fill]
+    )
+    assert str(lineate.Withdrawal.of(report)).splitlines()[1:] == [
+        '  computed loads, which stay: load:l2 (`store.withdraw("load:l2")`, then `store.fill("b", from_view="a")`)'
+    ]

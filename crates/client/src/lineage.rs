@@ -185,6 +185,7 @@ impl Client {
         if scheduled.needs_sweep {
             let swept = self.sweep(SweepRequest { entities: request.entities }, on_progress).await?;
             scheduled.left = swept.left;
+            scheduled.actions = swept.actions;
             scheduled.models = swept.models;
             scheduled.incomplete = swept.incomplete;
             scheduled.checkpoint = swept.checkpoint;

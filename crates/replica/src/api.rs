@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use lineate_consensus::ClockFault;
 use lineate_state::command::Reply;
-use lineate_types::{DurationUs, Hash, Name, TimestampUs};
+use lineate_types::{DurationUs, Hash, Name, Phrase, TimestampUs};
 use object_store::ObjectStore;
 
 /// An object store for old files.
@@ -147,7 +147,7 @@ pub struct SourceStatus {
     /// Why it may have missed rows, although it follows. It has no value of a row.
     pub doubt: Option<String>,
     /// What was left out, renamed or converted lately, and what causes lag.
-    pub notices: Vec<String>,
+    pub notices: Vec<Phrase>,
     /// Whether a notice names a field or a value of a condition that no message has had.
     pub has_unmet_condition: bool,
     /// When its task last found that all of it is committed, if that has happened since the task began.

@@ -62,10 +62,10 @@ pub enum Error {
     Silent,
     /// The caller sent no credentials, or unknown ones.
     #[error("{0}")]
-    Unauthenticated(String),
+    Unauthenticated(Phrase),
     /// The caller lacks a role.
     #[error("{0}")]
-    Forbidden(String),
+    Forbidden(Phrase),
     /// The path of a request is not in the table of routes.
     #[error("there is no such method; /openapi.json lists them")]
     NoRoute,
@@ -172,7 +172,9 @@ impl HasKind for Error {
 
     fn actions(&self) -> Vec<Action> {
         match self {
-            Self::Gate(why) | Self::SourceBehind(why) => why.actions().to_vec(),
+            Self::Gate(why) | Self::SourceBehind(why) | Self::Unauthenticated(why) | Self::Forbidden(why) => {
+                why.actions().to_vec()
+            }
             Self::Node(error) => error.actions(),
             Self::Training(error) => error.actions(),
             Self::Segment(error) => error.actions(),

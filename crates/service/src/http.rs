@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn browsers_ask_for_the_token_if_it_is_missing() {
-        let response = refuse(false, &Error::Unauthenticated("no token".to_owned()));
+        let response = refuse(false, &Error::Unauthenticated("no token".into()));
         assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
         assert!(response.headers().contains_key(WWW_AUTHENTICATE));
     }

@@ -52,7 +52,7 @@ impl App {
                 "this tells who has access, and `{}` lacks the role `audit` for all projects; auditors of a project query \
                  `system.grants`",
                 self.principal()
-            ))),
+            ).into())),
             false => Ok(()),
         }
     }

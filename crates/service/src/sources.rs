@@ -313,7 +313,11 @@ pub fn status_in(message: v1::SourceStatus) -> Option<SourceStatus> {
         error: message.error,
         retrying_for: message.retrying_for_us.map(DurationUs),
         doubt: message.doubt,
-        notices: message.notices,
+        notices: message
+            .notices
+            .iter()
+            .map(|notice| lineate_proto::phrase(notice, &message.actions))
+            .collect(),
         has_unmet_condition: message.has_unmet_condition,
         caught_up_at: message.caught_up_at_us.map(TimestampUs),
         modified_at: message.modified_at_us.map(TimestampUs),
@@ -423,12 +427,12 @@ fn needs_server(task: &str) -> Error {
 
 fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
     let mut notices = status.notices;
-    notices.extend(app.is_embedded().then(|| NEEDS_SERVER.to_owned()));
-    // The state of a source keeps why it has stopped as a text, and the leader passes on its other errors and its notices like that one.
-    let texts = status.error.iter().chain(&status.doubt).chain(&notices);
-    let stored = Phrase::join(texts.map(|text| Phrase::from_stored(text)), " ");
+    notices.extend(app.is_embedded().then(|| Phrase::from(NEEDS_SERVER)));
+    // The state of a source keeps why it has stopped as a text, and the leader passes on its other errors and its doubts like that one.
+    let stored = status.error.iter().chain(&status.doubt).map(|text| Phrase::from_stored(text));
+    let texts = Phrase::join(stored.chain(notices.iter().cloned()), " ");
     v1::SourceStatus {
-        actions: lineate_proto::actions(stored.actions()),
+        actions: lineate_proto::actions(texts.actions()),
         project: status.project.to_string(),
         view: status.view.to_string(),
         origin: status.origin,
@@ -441,7 +445,7 @@ fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
         error: status.error,
         retrying_for_us: status.retrying_for.map(|duration| duration.0),
         doubt: status.doubt,
-        notices,
+        notices: notices.iter().map(ToString::to_string).collect(),
         has_unmet_condition: status.has_unmet_condition,
         caught_up_at_us: status.caught_up_at.map(|time| time.0),
         modified_at_us: status.modified_at.map(|time| time.0),

@@ -12,7 +12,7 @@ use lineate_state::{
     catalog::sources::{Changes, Known},
     command::{KnownFile, SourceStep},
 };
-use lineate_types::{EventIdentity, Hash, TimestampUs};
+use lineate_types::{EventIdentity, Hash, Phrase, TimestampUs, phrase};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -118,7 +118,7 @@ pub(crate) async fn follow(
             has_matched = true;
         }
         let mut notices = Vec::from_iter(
-            (has_matched && files.is_empty()).then(|| "no file matches its pattern now".to_owned()),
+            (has_matched && files.is_empty()).then(|| Phrase::from("no file matches its pattern now")),
         );
         files.retain(|file| source.since.is_none_or(|since| file.modified >= since));
         // A retry makes the writer outdated, so a first listing follows it.
@@ -148,7 +148,7 @@ pub(crate) async fn follow(
 
         let changing = left.iter().find(|one| unread.contains_key(&one.path));
         notices
-            .extend(changing.map(|one| format!("`{}` keeps changing, so it is not read yet", one.file.path)));
+            .extend(changing.map(|one| phrase!("`{}` keeps changing, so it is not read yet", one.file.path)));
         let complete_until =
             if left.is_empty() { Some(now) } else { listed_at.filter(|_| changing.is_none()) };
         writer.check_current()?;

@@ -17,7 +17,7 @@ use lineate_state::{
     catalog::sources::{ENVELOPE, KEY, is_timed_by_source},
     command::{SourceStep, StreamedFrom},
 };
-use lineate_types::{DataType, EventIdentity, Name, TimestampUs, ViewDefinition};
+use lineate_types::{DataType, EventIdentity, Name, Phrase, TimestampUs, ViewDefinition};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, oneshot},
@@ -191,7 +191,8 @@ fn report(task: &Task, Progress { behind, complete_until, doubt, notices }: Prog
             seen.failure = None;
         }
         seen.complete_until = complete_until.max(seen.complete_until);
-        (seen.behind, seen.doubt, seen.of_reader) = (behind, doubt, notices);
+        (seen.behind, seen.doubt, seen.of_reader) =
+            (behind, doubt, notices.into_iter().map(Phrase::from).collect());
     });
     task.control.progressed.notify_waiters();
 }

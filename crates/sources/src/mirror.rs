@@ -14,7 +14,7 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{DurationUs, EventIdentity, Hash, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, Hash, Phrase, TimestampUs};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -73,7 +73,7 @@ struct FolderMirror<'t> {
     is_retry_due: bool,
     /// Whether this task has committed a reading. A new version of the view begins a new task.
     has_read: bool,
-    notices: BTreeSet<String>,
+    notices: BTreeSet<Phrase>,
 }
 
 /// Mirrors the files until that fails.
@@ -215,7 +215,7 @@ impl FolderMirror<'_> {
         let mut unfit = if scope == FileScope::Added { self.position.unfit } else { 0 };
         let mut load = writer.begin_load()?;
         let mut known: Vec<(Hash, KnownFile)> = Vec::new();
-        let mut notices: BTreeSet<String> = BTreeSet::new();
+        let mut notices: BTreeSet<Phrase> = BTreeSet::new();
         // The rows of an unchanged file are only written again for a new version, a renewal, or after a withdrawal.
         let names_unchanged = !self.has_read || lacks_event_times(writer) || has_withdrawals(task, writer);
         let mut changed_files: Vec<ComparedFile> = Vec::new();
@@ -356,7 +356,7 @@ impl FolderMirror<'_> {
                 seen.failure = None;
             } else {
                 seen.behind = None;
-                seen.of_reader.push(waiting);
+                seen.of_reader.push(waiting.into());
             }
         });
     }

@@ -131,6 +131,7 @@ impl HasKind for Error {
 
     fn actions(&self) -> Vec<Action> {
         match self {
+            Self::InParts(dataset) => vec![Action::show_dataset(dataset), Action::verify_dataset(dataset)],
             Self::Node(error) => error.actions(),
             _ => Vec::new(),
         }

@@ -24,7 +24,9 @@ use lineate_state::{
     command::{FileDraft, SpineDraft},
     meta::DatasetState,
 };
-use lineate_types::{Hash, HistoryId, Name, Requester, TimestampUs, VersionedName, ViewDefinition, ViewId};
+use lineate_types::{
+    Hash, HistoryId, Name, Phrase, Requester, TimestampUs, VersionedName, ViewDefinition, ViewId,
+};
 
 use crate::{
     Error, Result,
@@ -52,7 +54,7 @@ pub struct ErasureReport {
     pub unsearched: Vec<String>,
     /// Messages about views and training sets that were computed from such rows, and in which the keys cannot be found, about rows that
     /// can return, and about places that are not searched. Each has their project, unless it names none.
-    pub copies: Vec<(Option<Name>, String)>,
+    pub copies: Vec<(Option<Name>, Phrase)>,
     /// Why models and copies may be missing, if they may.
     pub incomplete: Option<String>,
     /// How many of the keys are kept out afterwards, because they are erased for good.
@@ -209,7 +211,9 @@ pub async fn erase_entities(
                 ..ErasureReport::default()
             };
             let mut report = with_impact(&eraser, &keys, term, &apart, &filtered, report)?;
-            report.copies.extend(eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?);
+            report.copies.extend(without_actions(
+                eraser.erasures().row_eraser().row_hashes().left_without_hash(erasure)?,
+            ));
             Ok::<_, Error>(report)
         });
         reporting.await?
@@ -534,11 +538,13 @@ fn with_impact(
         };
         let message =
             format!("view {project}/{view} keeps values that may be computed from these rows; {advice}");
-        (Some(project.clone()), message)
+        (Some(project.clone()), Phrase::from(message))
     }));
     let with_rows = catalog.every_view().filter(|view| has_rows(format!("{}/{view}", view.project)));
     let shrinking: BTreeSet<HistoryId> = with_rows.map(|view| view.history).collect();
-    report.copies.extend(returning_rows::warnings(node, keys, term, &shrinking, apart, filtered));
+    report
+        .copies
+        .extend(without_actions(returning_rows::warnings(node, keys, term, &shrinking, apart, filtered)));
     report.copies.extend(unsearched_places::warnings(node, &catalog, keys, term));
     let has_other_keys = |view: &ViewDefinition| {
         let is_by_other_key = |other: &ViewDefinition| {
@@ -549,7 +555,11 @@ fn with_impact(
         histories.contains(&view.recorded_history())
             && (!is_erased(&view.project, &view.entity) || catalog.every_view().any(is_by_other_key))
     };
-    report.copies.extend(lost_keys::warnings_about_logs(&catalog, &has_keys, &has_other_keys));
+    report.copies.extend(without_actions(lost_keys::warnings_about_logs(
+        &catalog,
+        &has_keys,
+        &has_other_keys,
+    )));
     let mut keeping: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
     // Labels from a query were searched, if they have the keys.
     let was_searched = |set: &DatasetState| {
@@ -562,15 +572,15 @@ fn with_impact(
             || with_lost_keys.contains(&set.record)
             || !(titles.contains(&title(set)) || was_searched(set))
     };
-    report
-        .copies
-        .extend(removed_rows::warnings(stored.iter().filter(|set| unsearched.contains(&set.record))));
+    report.copies.extend(without_actions(removed_rows::warnings(
+        stored.iter().filter(|set| unsearched.contains(&set.record)),
+    )));
     let mut has_parts = false;
     for set in stored.iter().filter(|set| impact.may_affect(&set.record) || unsearched.contains(&set.record))
     {
         if let Some(parts) = &set.draft.parts {
             has_parts = true;
-            report.copies.push((Some(set.draft.project.clone()), warning_of_parts(node, set, parts)));
+            report.copies.push((Some(set.draft.project.clone()), warning_of_parts(node, set, parts).into()));
         } else if set.has_stored_rows() && keeps_values(set) {
             keeping.entry(&set.draft.project).or_default().push(title(set));
         }
@@ -587,11 +597,11 @@ fn with_impact(
             "training sets keep values that may be computed from these rows: {}; {advice}",
             sets.join(", ")
         );
-        (Some(project.clone()), message)
+        (Some(project.clone()), Phrase::from(message))
     }));
     let doubt =
         impact.incomplete().map(|doubt| format!("there may be more models and copies, because {doubt}"));
-    report.copies.extend(doubt.map(|message| (None, message)));
+    report.copies.extend(doubt.map(|message| (None, Phrase::from(message))));
     report.incomplete = impact.incomplete().map(|doubt| doubt.to_string()).or_else(|| {
         is_long.then(|| format!("only the first {NAMED_DATASETS} training sets that keep values are named"))
     });
@@ -632,6 +642,13 @@ fn warning_of_parts(node: &Node, set: &DatasetState, parts: &record::Parts) -> S
          sample counts here, so delete the files, and make the set again",
         title(set)
     )
+}
+
+/// Warnings that advise no action, as entries of [`ErasureReport::copies`].
+fn without_actions(
+    warnings: impl IntoIterator<Item = (Option<Name>, String)>,
+) -> impl Iterator<Item = (Option<Name>, Phrase)> {
+    warnings.into_iter().map(|(project, warning)| (project, Phrase::from(warning)))
 }
 
 /// What the ledger says about an erasure.

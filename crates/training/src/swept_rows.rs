@@ -44,7 +44,7 @@ pub(crate) fn share_of_keys(
     erased.datasets.retain(|found| can_have_keys(&found.dataset));
     for (project, warning) in eraser.row_hashes().left_without_hash(erasure)? {
         if project.as_ref().is_none_or(|name| projects.contains(name.as_str())) {
-            report.copies.push((project, warning));
+            report.copies.push((project, warning.into()));
         }
     }
     Ok(erased)

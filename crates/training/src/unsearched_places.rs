@@ -9,19 +9,21 @@ use lineate_node::{
     api::{EntityKeys, ErasureTerm},
 };
 use lineate_state::catalog::{Catalog, sources::Origin};
-use lineate_types::{EntityDefinition, Name, ServiceDefinition, ServiceFeature, ViewDefinition};
+use lineate_types::{
+    Action, EntityDefinition, Name, Phrase, ServiceDefinition, ServiceFeature, ViewDefinition, phrase,
+};
 
 /// Returns the warnings for a request to erase some keys in a sweep, each with its project.
 pub fn places_that_sweeps_miss(
     node: &Node,
     keys: &EntityKeys,
     term: ErasureTerm,
-) -> BTreeSet<(Option<Name>, String)> {
+) -> BTreeSet<(Option<Name>, Phrase)> {
     let catalog = node.catalog();
     let mut found = warnings(node, &catalog, keys, term);
     for (project, name) in keys.keys() {
         if catalog.entity(project, name).is_ok_and(|entity| entity.keys.len() > 1) {
-            let message = format!(
+            let message = phrase!(
                 "in a long recorded query, a sweep only finds a key of {project}/{name} whose values are near each other; \
                  after the sweep, `lineate erase --plan` names the queries that are left"
             );
@@ -37,7 +39,7 @@ pub(crate) fn warnings(
     catalog: &Catalog,
     keys: &EntityKeys,
     term: ErasureTerm,
-) -> BTreeSet<(Option<Name>, String)> {
+) -> BTreeSet<(Option<Name>, Phrase)> {
     let mut warnings = warnings_across_shares(catalog, keys);
     // The projects and names of the views that can have the keys, whether they are searched or not.
     let mut with_keys: BTreeSet<(&Name, &Name)> = BTreeSet::new();
@@ -52,9 +54,10 @@ pub(crate) fn warnings(
                 // Aggregates by the key of their events have nothing that the events lack.
                 let repeats_events = stored.id != view.id && stored.entity == view.entity;
                 if !repeats_events && !keys.contains_key(&(project.clone(), view.entity.clone())) {
-                    let message = format!(
-                        "view {project}/{} has the key columns of {name} among those of entity {}; name its keys with --entity, too",
-                        view.name, view.entity
+                    let message = phrase!(
+                        "view {project}/{} has the key columns of {name} among those of entity {}; name its keys with {option}, too",
+                        view.name, view.entity;
+                        option = Action::option_erased_entity()
                     );
                     warnings.insert((Some(project.clone()), message));
                 }
@@ -67,13 +70,14 @@ pub(crate) fn warnings(
             }
             with_keys.insert((&view.project, &view.name));
             let advice = if view.keys.is_empty() {
-                "remove the view".to_owned()
+                Phrase::from("remove the view")
             } else {
-                format!("name their keys of entity {} with --entity, too", view.entity)
+                phrase!("name their keys of entity {} with {option}, too", view.entity; option = Action::option_erased_entity())
             };
-            let message = format!(
+            let message = phrase!(
                 "view {}/{} has keys of {name} in its column {column}, which is not searched; if such rows are about the person, {advice}",
-                view.project, view.name
+                view.project, view.name;
+                advice = advice
             );
             warnings.insert((Some(view.project.clone()), message));
         }
@@ -84,22 +88,23 @@ pub(crate) fn warnings(
             let is_own_project = keys.keys().any(|(erased_in, _)| erased_in == project);
             let origin = if is_own_project { format!(" ({source})") } else { String::new() };
             let advice = match term {
-                ErasureTerm::Ordinary => format!(
+                ErasureTerm::Ordinary => phrase!(
                     "its old rows stay out, unless a later time makes them look new; if it has the person, remove them there, run \
-                     `lineate source wait {project}/{view}`, and erase after that"
+                     {wait}, and erase after that";
+                    wait = Action::wait_for_source(format!("{project}/{view}"))
                 ),
-                ErasureTerm::ForGood => {
-                    "its rows with these keys stay out; if it has the person, remove them there, too"
-                        .to_owned()
-                }
+                ErasureTerm::ForGood => Phrase::from(
+                    "its rows with these keys stay out; if it has the person, remove them there, too",
+                ),
             };
-            let message = format!("the source of view {project}/{view}{origin} is not searched; {advice}");
+            let message = phrase!("the source of view {project}/{view}{origin} is not searched; {advice}"; advice = advice);
             warnings.insert((Some(project.clone()), message));
         }
         if let Some(rejected) = view_with_rejected_files(node, catalog, project, view) {
-            let message = format!(
+            let message = phrase!(
                 "errors of rejected files in view {project}/{rejected} can quote values of the person without their key; look at \
-                 {rejected}__history, and name such files with --entity {project}/rejected_message=PATH, too"
+                 {rejected}__history, and name such files with {option}, too";
+                option = Action::erase_rejected_file(project)
             );
             warnings.insert((Some(project.clone()), message));
         }
@@ -108,7 +113,7 @@ pub(crate) fn warnings(
 }
 
 /// Warns if only one of two entities is erased that a consumer reads by the same columns: its own, and that of a shared view.
-fn warnings_across_shares(catalog: &Catalog, keys: &EntityKeys) -> BTreeSet<(Option<Name>, String)> {
+fn warnings_across_shares(catalog: &Catalog, keys: &EntityKeys) -> BTreeSet<(Option<Name>, Phrase)> {
     let is_erased = |view: &ViewDefinition| keys.contains_key(&(view.project.clone(), view.entity.clone()));
     let mut warnings = BTreeSet::new();
     for service in catalog.every_service() {
@@ -134,7 +139,7 @@ fn warnings_across_shares(catalog: &Catalog, keys: &EntityKeys) -> BTreeSet<(Opt
                     ),
                     _ => continue,
                 };
-                warnings.insert((Some(consumer.clone()), message));
+                warnings.insert((Some(consumer.clone()), Phrase::from(message)));
             }
         }
     }

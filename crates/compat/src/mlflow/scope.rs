@@ -11,7 +11,7 @@ use std::ops::Deref;
 use axum::http::HeaderMap;
 use lineate_node::api::ForeignName;
 use lineate_service::{App, Error, Result, catalog};
-use lineate_types::{ErrorKind, HasKind, Hash, Name};
+use lineate_types::{ErrorKind, HasKind, Hash, Name, phrase};
 
 /// The header that names a project, as for Flight SQL.
 const PROJECT: &str = "lineate-project";
@@ -104,9 +104,9 @@ impl Scope {
         match catalog::project(&self.app, self.other.clone()) {
             Ok(project) => Ok(Some(project)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(Error::Forbidden(why)) if self.other.is_none() => {
-                Err(Error::Forbidden(format!("{why}; for another project, send the header `{PROJECT}`")))
-            }
+            Err(Error::Forbidden(why)) if self.other.is_none() => Err(Error::Forbidden(
+                phrase!("{why}; for another project, send the header `{PROJECT}`"; why = why),
+            )),
             Err(error) => Err(error),
         }
     }

@@ -276,8 +276,17 @@ impl Report for Rows {
     }
 
     fn json(&self) -> Value {
-        let RowErasure { views, datasets, models, queries, left, incomplete, checkpoint, kept_out } =
-            &self.found;
+        let RowErasure {
+            views,
+            datasets,
+            models,
+            queries,
+            left,
+            incomplete,
+            checkpoint,
+            kept_out,
+            actions: _,
+        } = &self.found;
         let counts = |counts: &[Count]| -> Vec<Value> {
             counts.iter().map(|count| json!({"name": count.name, "rows": count.rows})).collect()
         };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Page, number, plain};
 
-/// Adds a line for each notice. The same notice about several files is one line, and warnings of one cause explain it once.
+/// Adds a line for each notice. The same notice about several files is one line, and notices of one cause explain it once.
 pub(crate) fn text(page: &mut Page, notices: &[Notice]) {
     let mut same: BTreeMap<(&str, &str), (&Notice, Vec<&str>, u64)> = BTreeMap::new();
     for notice in notices {
@@ -53,15 +53,11 @@ pub(crate) fn text(page: &mut Page, notices: &[Notice]) {
     }
 }
 
-/// The start of a warning whose advice, after its last semicolon, an earlier warning with the same code has given already.
-///
-/// Notices about columns stay whole, because they are looked up by their column.
+/// The start of a notice whose advice, after its last semicolon, an earlier notice with the same code has given already.
 fn without_explanation<'n>(notice: &'n Notice, earlier: &Notice) -> Option<&'n str> {
-    let is_of_one_cause =
-        notice.code == earlier.code && notice.severity() == Severity::Warning && notice.column.is_empty();
     let ((start, advice), (_, earlier_advice)) =
         notice.message.rsplit_once("; ").zip(earlier.message.rsplit_once("; "))?;
-    (is_of_one_cause && advice == earlier_advice).then_some(start)
+    (notice.code == earlier.code && advice == earlier_advice).then_some(start)
 }
 
 /// The notices for programs.
@@ -141,6 +137,14 @@ mod tests {
             warning(NoticeCode::NoMatch, "view a has no rows; load some"),
             warning(NoticeCode::NoMatch, "view b has no rows; load some"),
             warning(NoticeCode::DoubtfulTarget, "view c has no rows; load some"),
+            Notice {
+                column: "x".into(),
+                ..warning(NoticeCode::KeptAsText, "`07` stays text; declare a type")
+            },
+            Notice {
+                column: "y".into(),
+                ..warning(NoticeCode::KeptAsText, "`08` stays text; declare a type")
+            },
         ];
         let mut page = Page::default();
         text(&mut page, &notices);
@@ -150,7 +154,9 @@ mod tests {
             [
                 "! view a has no rows; load some",
                 "! likewise view b has no rows",
-                "! view c has no rows; load some"
+                "! view c has no rows; load some",
+                "! x: `07` stays text; declare a type",
+                "! y: likewise `08` stays text"
             ]
         );
     }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::StreamExt;
 use lineate_replica::{Cancellation, system};
 use lineate_state::command::{RefreshChange, RefreshPosition, Reply};
-use lineate_types::{Hash, Principal, TimestampUs};
+use lineate_types::{Hash, Phrase, Principal, TimestampUs};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
@@ -68,7 +68,7 @@ pub(super) enum StepOutcome {
     Committed(Refreshed),
     AlreadyDone,
     /// Nothing was stored, because a retention has removed rows that it needs. The text says which.
-    Incomplete(String),
+    Incomplete(Phrase),
 }
 
 /// A refresh whose query is running.

@@ -29,7 +29,7 @@ use std::{
 
 use lineate_state::{LoadId, Refusal, command::WithdrawnRows, meta::Meta};
 use lineate_types::{
-    ErrorKind, HasKind, Hash, HistoryId, Name, Notice, NoticeCode, Principal, Problem, TimestampUs,
+    ErrorKind, HasKind, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, Principal, Problem, TimestampUs,
     ViewDefinition, phrase,
 };
 use parking_lot::Mutex;
@@ -328,8 +328,8 @@ impl Refreshing<'_> {
     }
 
     /// Ends a step that lacks removed rows. They do not come back, so a schedule does not wait for them.
-    fn skip_or_refuse(&mut self, step: &Step, why: String) -> Result<()> {
-        let error = explain(step, Error::Invalid(why));
+    fn skip_or_refuse(&mut self, step: &Step, why: Phrase) -> Result<()> {
+        let error = explain(step, Problem::invalid(why).into());
         let StepCause::Schedule(history) = step.cause else { return Err(error) };
         tracing::warn!(project = %step.view.project, %error, "skipped a period of a schedule");
         self.refresher.skipped.add(history, step.at, error.to_string(), Instant::now());

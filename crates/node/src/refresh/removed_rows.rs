@@ -7,7 +7,7 @@ use std::{cell::OnceCell, ops::RangeInclusive};
 use lineate_replica::Replica;
 use lineate_segment::segment::TimeRange;
 use lineate_state::rows::OldRowsRemoval;
-use lineate_types::{DurationUs, TimestampUs, ViewDefinition};
+use lineate_types::{Action, DurationUs, Phrase, TimestampUs, ViewDefinition, phrase};
 
 use super::{
     steps::{KnownFrom, Step, StepCause},
@@ -78,13 +78,14 @@ impl<'a> RemovedInputRows<'a> {
         step: &Step,
         derivation: &Derivation,
         original: Option<&StoredRefresh>,
-    ) -> Option<&'static str> {
+    ) -> Option<Phrase> {
         let scan = derivation.scanned_times().remove(&self.input.history)?;
         if original.is_some_and(|refresh| self.were_read_by(refresh, scan)) {
-            return Some(
-                "the stored refresh had these rows, and stays; if it is wrong, withdraw it, or run `lineate refresh --outdated` after \
-                 withdrawing its wrong input",
-            );
+            return Some(phrase!(
+                "the stored refresh had these rows, and stays; if it is wrong, withdraw it, or run {refresh} after \
+                 withdrawing its wrong input";
+                refresh = Action::refresh_outdated()
+            ));
         }
         // A query without a lower bound asks for the rows that are kept.
         let is_unbounded = scan.min == TimestampUs::MIN;
@@ -96,7 +97,9 @@ impl<'a> RemovedInputRows<'a> {
         let covers_scan = |length: DurationUs| step.at.saturating_sub(length) <= scan.min;
         let kept_for = self.replica.meta().catalog().kept_for(self.input.history);
         if !is_unbounded && !kept_for.is_none_or(covers_scan) {
-            return Some("shorten the window of the query, or give that view a `retention` that covers it");
+            return Some(
+                "shorten the window of the query, or give that view a `retention` that covers it".into(),
+            );
         }
         // The latest rows of the present are those that a lookup returns.
         let reads_latest = !derivation.scanned_histories().contains(&self.input.history);
@@ -104,7 +107,7 @@ impl<'a> RemovedInputRows<'a> {
             return None;
         }
         Some(
-            "only a time whose window begins after that can be refreshed, and earlier results count until then",
+            "only a time whose window begins after that can be refreshed, and earlier results count until then".into(),
         )
     }
 }
@@ -117,7 +120,7 @@ pub(super) fn refusal(
     step: &Step,
     derivation: &Derivation,
     refreshes: &[StoredRefresh],
-) -> Option<String> {
+) -> Option<Phrase> {
     // Withdrawn rows must leave the result in any case. The report says what it lacks.
     if step.replaces().is_some() {
         return None;
@@ -126,9 +129,10 @@ pub(super) fn refusal(
     derivation.views.iter().find_map(|input| {
         let removed = RemovedInputRows::of(replica, input)?;
         let advice = removed.advice(step, derivation, original)?;
-        Some(format!(
+        Some(phrase!(
             "its query reaches back to rows of {input} from before {}, which the retention has removed; {advice}",
-            removed.removal.before
+            removed.removal.before;
+            advice = advice
         ))
     })
 }

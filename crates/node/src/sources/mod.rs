@@ -24,7 +24,7 @@ use lineate_state::{
     command::{SourceMode, SourceStep},
     meta::{Meta, StoredSource},
 };
-use lineate_types::{DurationUs, Hash, Name, Principal, TimestampUs, VersionedName, ViewId};
+use lineate_types::{DurationUs, Hash, Name, Phrase, Principal, TimestampUs, VersionedName, ViewId};
 
 use crate::{
     Error, Node, Result,
@@ -224,8 +224,8 @@ fn status_of(
             .or_else(|| empty_rows::doubt(stored.empty_rows)),
         notices: [
             seen.of_reader,
-            filters::notices(seen.skipped, fields, source),
-            Vec::from_iter(seen.has_unexamined_nulls.then(|| filters::UNEXAMINED_NULLS.to_owned())),
+            filters::notices(seen.skipped, fields, source).into_iter().map(Phrase::from).collect(),
+            Vec::from_iter(seen.has_unexamined_nulls.then(|| Phrase::from(filters::UNEXAMINED_NULLS))),
             seen.of_rows,
         ]
         .concat(),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::atomic::AtomicU64, time::Instant};
 
 use lineate_state::command::SeenFields;
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{Name, Phrase, TimestampUs};
 use parking_lot::{Mutex, MutexGuard};
 
 /// What the task of a source has seen.
@@ -22,9 +22,9 @@ pub struct Observation {
     /// Why it may have missed rows.
     pub doubt: Option<String>,
     /// What its reader has to say.
-    pub of_reader: Vec<String>,
+    pub of_reader: Vec<Phrase>,
     /// The notices about its last rows.
-    pub of_rows: Vec<String>,
+    pub of_rows: Vec<Phrase>,
     /// The messages that `where` has left out.
     pub skipped: u64,
     /// What its messages have shown about their fields, and in which start of the source. This can be ahead of what is stored.

@@ -19,7 +19,7 @@ use datafusion::sql::{
 };
 use dialect::SqlDialect;
 use expansion::{Expansion, expansion};
-use lineate_types::{Revision, limits};
+use lineate_types::{Action, Problem, Revision, limits, phrase};
 pub(crate) use selection::Selection;
 
 use crate::{
@@ -66,9 +66,9 @@ pub(crate) fn parse_in(sql: &str, revision: Revision) -> Result<Parsed> {
     if let Statement::Statement(statement) = &parsed.statement
         && matches!(**statement, ast::Statement::CreateTable(_))
     {
-        return Err(Error::Invalid(
-            "CREATE TABLE is not supported; `lineate apply` defines views".to_owned(),
-        ));
+        let why =
+            phrase!("CREATE TABLE is not supported; {apply} defines views"; apply = Action::command_apply());
+        return Err(Problem::invalid(why).into());
     }
     check_show(&parsed.statement)?;
     let Expansion { tables, nested, operators, grouped, has_ignored_groups, parts, selected, wildcards } =

@@ -115,7 +115,7 @@ fn cut_short(status: &Status) -> Error {
     match status.code() {
         Code::Unavailable => unavailable(status),
         // The caller lost its access.
-        Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
+        Code::Unauthenticated => Error::Unauthenticated(status.message().into()),
         // This is how tonic reports a connection that broke.
         Code::Cancelled | Code::Unknown | Code::Internal => Problem::interrupted(why).into(),
         _ => Error::Invalid(why),

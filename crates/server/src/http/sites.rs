@@ -21,7 +21,7 @@ const FETCH_SITE: &str = "sec-fetch-site";
 /// A page sent it.
 pub(super) fn check_program(request: &Request) -> Result<()> {
     match !request.method().is_safe() && request.headers().contains_key(ORIGIN) {
-        true => Err(Error::Forbidden("pages in a browser cannot change a store".to_owned())),
+        true => Err(Error::Forbidden("pages in a browser cannot change a store".into())),
         false => Ok(()),
     }
 }
@@ -32,7 +32,7 @@ pub(super) async fn guard_forms(request: Request, next: Next) -> Response {
     if request.method().is_safe() || request.extensions().get::<Forwarded>().is_some() || is_own(&request) {
         return next.run(request).await;
     }
-    HttpError(Error::Forbidden("the pages of other sites cannot send forms to a store".to_owned()))
+    HttpError(Error::Forbidden("the pages of other sites cannot send forms to a store".into()))
         .into_response()
 }
 

@@ -98,7 +98,7 @@ impl HostCheck {
         let Some(why) = self.objection(request) else { return Ok(()) };
         match self.node.as_ref().is_some_and(|node| !node.access().callers().is_empty()) {
             true => Ok(()),
-            false => Err(Error::Forbidden(why)),
+            false => Err(Error::Forbidden(why.into())),
         }
     }
 

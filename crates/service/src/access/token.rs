@@ -26,7 +26,7 @@ impl<'a> Token<'a> {
     /// The header has another form.
     pub(crate) fn of_header(headers: &'a HeaderMap) -> Result<Option<Self>> {
         let Some(header) = headers.get(AUTHORIZATION) else { return Ok(None) };
-        let wrong = || Error::Unauthenticated("send the token as `authorization: Bearer TOKEN`".to_owned());
+        let wrong = || Error::Unauthenticated("send the token as `authorization: Bearer TOKEN`".into());
         header.to_str().ok().and_then(token_in).map(|text| Some(Self::new(text))).ok_or_else(wrong)
     }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 use axum::http::HeaderMap;
 use lineate_signin::Identity;
 use lineate_state::access::Callers;
-use lineate_types::{Hash, Principal, TimestampUs};
+use lineate_types::{Action, Hash, Principal, TimestampUs, phrase};
 
 use crate::{
     App, Error, Result,
@@ -16,8 +16,15 @@ use crate::{
 /// Changes who may do what.
 const GRANT: &str = "/lineate.v1.Access/Grant";
 
-const HOW_TO_GET_IN: &str = "send a token (--token or LINEATE_TOKEN; in HTTP, `authorization: Bearer TOKEN`; in a Redis client, as the \
-                             password), or connect with a certificate (--tls-cert); an operator makes one with `lineate access grant`";
+/// The error for a caller without credentials. It says how to get in.
+fn without_credentials(why: &str) -> Error {
+    Error::Unauthenticated(phrase!(
+        "{why}: send a token ({token} or LINEATE_TOKEN; in HTTP, `authorization: Bearer TOKEN`; in a Redis client, as the password), \
+         or connect with a certificate ({certificate}); an operator makes one with `lineate access grant`";
+        token = Action::option_token(),
+        certificate = Action::option_certificate()
+    ))
+}
 
 impl App {
     /// Checks that a request may be sent, and returns an app with its caller; none if the method is open to everyone. `path` is the
@@ -195,17 +202,17 @@ impl App {
             (None, Some(name)) => known.with_name(name).cloned().ok_or_else(|| {
                 Error::Forbidden(format!(
                     "`{name}` has a certificate and no role; an operator can grant one: `lineate access grant {name} --certificate --project PROJECT`"
-                ))
+                ).into())
             })?,
             (None, None) => {
-                return Err(Error::Unauthenticated(format!("this store is not open to everyone: {HOW_TO_GET_IN}")));
+                return Err(without_credentials("this store is not open to everyone"));
             }
         };
         if caller.has_expired(self.node().time().now()) {
-            return Err(Error::Unauthenticated(format!(
-                "the access of `{}` has expired; an operator can grant it again",
-                caller.principal
-            )));
+            return Err(Error::Unauthenticated(
+                format!("the access of `{}` has expired; an operator can grant it again", caller.principal)
+                    .into(),
+            ));
         }
         Ok(caller)
     }
@@ -221,7 +228,7 @@ impl App {
     }
 
     async fn verify_token(&self, token: &Token<'_>, now: TimestampUs) -> Result<Arc<Identity>> {
-        let unknown = |why: &str| Error::Unauthenticated(why.to_owned());
+        let unknown = |why: &str| Error::Unauthenticated(why.into());
         let signed =
             token.signed().ok_or_else(|| unknown("this store does not know the token, or it was revoked"))?;
         let providers = self.providers().ok_or_else(|| {
@@ -231,7 +238,7 @@ impl App {
         providers.verify(signed, now).await.map_err(|refusal| {
             match refusal.is_unavailable() && !token.is_cookie {
                 true => Error::OutdatedCallers(refusal.to_string()),
-                false => Error::Unauthenticated(refusal.to_string()),
+                false => Error::Unauthenticated(refusal.to_string().into()),
             }
         })
     }
@@ -249,13 +256,10 @@ fn identify_before_grants(
         Sender { is_local: true, .. } => Ok(anyone.clone()),
         // The first caller that grants access owns the store.
         _ if insecure && path == GRANT => Err(Error::Forbidden(
-            "the first access can only be granted on the machine of the server, or with a certificate"
-                .to_owned(),
+            "the first access can only be granted on the machine of the server, or with a certificate".into(),
         )),
         _ if insecure => Ok(anyone.clone()),
-        _ => Err(Error::Unauthenticated(format!(
-            "only callers on the machine of the server have access yet: {HOW_TO_GET_IN}"
-        ))),
+        _ => Err(without_credentials("only callers on the machine of the server have access yet")),
     }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use lineate_ledger::graph::Node;
 use lineate_state::meta::ModelState;
-use lineate_types::{AccessRole, Name, NodeRef, RunRef, ServiceDefinition};
+use lineate_types::{AccessRole, HasKind, Name, NodeRef, RunRef, ServiceDefinition, phrase};
 
 use super::refusals::Place;
 use crate::{
@@ -192,11 +192,15 @@ impl App {
             return Err(match caller.is_known_among(&callers) {
                 // The request may be about a project that it keeps. Its next attempt is checked against the new roles.
                 true => Error::OutdatedCallers(CLOSED_MEANWHILE.to_owned()),
-                false => Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal)),
+                false => {
+                    Error::Unauthenticated(format!("the access of `{}` was revoked", caller.principal).into())
+                }
             });
         }
         match self.has_expired_among(&callers) {
-            true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),
+            true => Err(Error::Unauthenticated(
+                format!("the access of `{}` has expired", caller.principal).into(),
+            )),
             false => Ok(()),
         }
     }
@@ -244,7 +248,7 @@ impl App {
     /// The caller is no operator of a project. The message begins with `why` it must be.
     pub(crate) fn check_operator(&self, project: &Name, why: &str) -> Result<()> {
         let allowed = self.with_role(AccessRole::Operate).check_project(project);
-        allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))
+        allowed.map_err(|error| Error::Forbidden(phrase!("{why}: {error}"; error = error.phrase())))
     }
 
     /// The same for a request of a caller on a route. It has not been [admitted](Self::check_route) yet.

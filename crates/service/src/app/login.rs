@@ -49,7 +49,7 @@ impl Login {
         if self.server.node().access().callers().is_empty() {
             let refusal = "no access was granted yet, so there are no tokens; connect without a password";
             if Box::pin(self.server.newest_callers(refusal)).await?.is_empty() {
-                return Err(Error::Unauthenticated(refusal.to_owned()));
+                return Err(Error::Unauthenticated(refusal.into()));
             }
         }
         let mut next = Self::new(self.server.clone(), self.sender.clone()).with_address(self.address);

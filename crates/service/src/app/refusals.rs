@@ -3,7 +3,7 @@
 //! Invariant: a caller with only `serve` is told no name that it did not send, except those of its own grants.
 
 use lineate_node::Error as NodeError;
-use lineate_types::{AccessRole, ErrorKind, HasKind, Name, VersionedName};
+use lineate_types::{AccessRole, Action, ErrorKind, HasKind, Name, Phrase, VersionedName, phrase};
 
 use crate::{App, Error, access::Need};
 
@@ -28,18 +28,23 @@ impl App {
                 // A name without a project means the default one, which can be that of another team.
                 let is_foreign = !caller.has_in(AccessRole::Read, project) && !caller.serves_in(project);
                 let own = caller.first_project_with(need).or_else(|| caller.served_projects().next());
-                let advice = own.filter(|_| is_foreign).map_or(String::new(), |own| {
-                    format!(" (if you mean project `{own}`, write `{own}/NAME`, or use `--project {own}`)")
+                let advice = own.filter(|_| is_foreign).map_or_else(Phrase::default, |own| {
+                    phrase!(" (if you mean project `{own}`, write `{own}/NAME`, or use {option})"; option = Action::use_project(own))
                 });
                 match is_foreign && !caller.has_anywhere(AccessRole::Read) {
-                    true => (format!("{SOME_PROJECT}{advice}"), " --project PROJECT".to_owned()),
-                    false => (format!("in project `{project}`{advice}"), format!(" --project {project}")),
+                    true => {
+                        (phrase!("{SOME_PROJECT}{advice}"; advice = advice), " --project PROJECT".to_owned())
+                    }
+                    false => (
+                        phrase!("in project `{project}`{advice}"; advice = advice),
+                        format!(" --project {project}"),
+                    ),
                 }
             }
-            Place::SomeProject => (SOME_PROJECT.to_owned(), " --project PROJECT".to_owned()),
-            Place::Store => ("for all projects".to_owned(), String::new()),
+            Place::SomeProject => (Phrase::from(SOME_PROJECT), " --project PROJECT".to_owned()),
+            Place::Store => (Phrase::from("for all projects"), String::new()),
         };
-        self.missing_grant(&format!("`{need}` {place}"), &format!("{need}{option}"))
+        self.missing_grant(phrase!("`{need}` {place}"; place = place), &format!("{need}{option}"))
     }
 
     /// The error for a caller that may not use a service. If it has `serve` for others of the project, that is the role to ask for.
@@ -48,7 +53,7 @@ impl App {
             return self.missing_role(Place::Project(project));
         }
         self.missing_grant(
-            &format!("`serve` for service `{project}/{service}`"),
+            format!("`serve` for service `{project}/{service}`"),
             &format!("serve --project {project} --service {service}"),
         )
     }
@@ -56,7 +61,9 @@ impl App {
     /// The error for a caller with `serve` that looks up a past time.
     pub(crate) fn missing_past(&self, project: &Name) -> Error {
         let missing = self.missing_role(Place::Project(project));
-        Error::Forbidden(format!("the role `serve` only looks up the present: {missing}"))
+        Error::Forbidden(
+            phrase!("the role `serve` only looks up the present: {missing}"; missing = missing.phrase()),
+        )
     }
 
     /// The error for a caller with `serve` that names a model which is not its own, or does not exist. It names no version.
@@ -65,7 +72,7 @@ impl App {
             "the model or its alias does not exist, or was not trained on the services for which `{}` has the role `serve`; \
              an operator can compare `lineate trace` of the model with `lineate access list`",
             self.principal()
-        ))
+        ).into())
     }
 
     /// The error about an unknown service suggests the names of others. For a caller with only `serve`, this leaves them out.
@@ -112,7 +119,7 @@ impl App {
     }
 
     /// The error that names a missing role, and the options that grant it.
-    pub(super) fn missing_grant(&self, role: &str, options: &str) -> Error {
+    pub(super) fn missing_grant(&self, role: impl Into<Phrase>, options: &str) -> Error {
         let caller = self.principal();
         let about_groups = if self.caller().is_signed_in_without_groups() {
             " (its token lists no group with a grant; if it should, check `groups_claim` and `scopes` in the setting `oidc`; groups \
@@ -120,9 +127,10 @@ impl App {
         } else {
             ""
         };
-        Error::Forbidden(format!(
+        Error::Forbidden(phrase!(
             "`{caller}` needs the role {role}{about_groups}; an operator can grant it: `lineate access grant {} --role {options}`",
-            shell_word(&caller.0)
+            shell_word(&caller.0);
+            role = role
         ))
     }
 }

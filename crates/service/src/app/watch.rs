@@ -31,7 +31,9 @@ impl AccessWatch {
             self.checked = Some(callers.clone());
         }
         match self.app.has_expired_among(&callers) {
-            true => Err(Error::Unauthenticated(format!("the access of `{}` has expired", caller.principal))),
+            true => Err(Error::Unauthenticated(
+                format!("the access of `{}` has expired", caller.principal).into(),
+            )),
             false => Ok(()),
         }
     }

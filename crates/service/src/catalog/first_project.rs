@@ -11,7 +11,7 @@ use lineate_proto::v1::{
     plan::{Change, Kind},
 };
 use lineate_state::catalog::authored::{Definitions, Entity, TypedName};
-use lineate_types::Name;
+use lineate_types::{Action, Name, phrase};
 
 use crate::{App, Result};
 
@@ -92,15 +92,18 @@ pub(super) async fn settle(
         plan.changes.insert(0, Change { kind, what, name: name.to_string(), ..Change::default() });
     }
     if let Some(change) = plan.changes.first_mut() {
-        change.consequences.push(match obstacle {
-            None => format!(
+        let consequence = match obstacle {
+            None => phrase!(
                 "`{name}` becomes the default project; the runs that tools have reported stay in `{PROJECT}`"
             ),
-            Some(why) => format!(
-                "the default project stays `{PROJECT}`, {why}; write `--project {name}`, or change that with \
-                 `lineate default-project {name}`"
+            Some(why) => phrase!(
+                "the default project stays `{PROJECT}`, {why}; write {option}, or change that with \
+                 `lineate default-project {name}`";
+                option = Action::use_project(&name)
             ),
-        });
+        };
+        change.actions.extend(lineate_proto::actions(consequence.actions()));
+        change.consequences.push(consequence.to_string());
     }
     if obstacle.is_none() && !plan_only && super::has_project(app, &name) {
         app.node().definitions().set_default_project(app.principal(), name).await?;

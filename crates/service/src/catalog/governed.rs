@@ -47,7 +47,9 @@ pub(crate) fn check_can_govern(app: &App, project: &Name) -> Result<()> {
 /// The error for what no caller may do to a log.
 pub(crate) fn refusal(log: &ViewDefinition, rule: &str) -> Error {
     let ViewDefinition { project, name, .. } = log;
-    Error::Forbidden(format!("project `{project}` is governed, so its log of predictions `{name}` {rule}"))
+    Error::Forbidden(
+        format!("project `{project}` is governed, so its log of predictions `{name}` {rule}").into(),
+    )
 }
 
 /// The newest version of a view, if it is a log.

@@ -199,7 +199,8 @@ pub(crate) fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -
         models.into_iter().partition(|model| is_named(project_of(model).as_ref()));
     let (copies, hidden_copies): (Vec<_>, Vec<_>) =
         copies.into_iter().partition(|(project, _)| is_named(project.as_ref()));
-    left.extend(copies.into_iter().map(|(_, message)| message));
+    let actions = lineate_proto::actions(copies.iter().flat_map(|(_, message)| message.actions()));
+    left.extend(copies.into_iter().map(|(_, message)| message.to_string()));
     let is_hidden = !hidden_models.is_empty() || !hidden_copies.is_empty();
     let is_damaged = !unsearched.is_empty() || !lost.is_empty();
     let incomplete = incomplete
@@ -223,6 +224,7 @@ pub(crate) fn message(app: &App, report: ErasureReport, mut left: Vec<String>) -
         models,
         queries,
         left,
+        actions,
         kept_out,
         incomplete: incomplete.unwrap_or_default(),
         checkpoint: Some(messages::newest_checkpoint(app.node().meta().read().ledger())),

@@ -11,7 +11,7 @@ use lineate_proto::v1::{
 use lineate_training::{
     ErasureReport, Error as TrainingError, finish_row_erasures, places_that_sweeps_miss, plan_erasure,
 };
-use lineate_types::DurationUs;
+use lineate_types::{Action, DurationUs, phrase};
 
 use super::rows::{engine, keys_of, message, wait_until_forgotten};
 use crate::{
@@ -53,19 +53,21 @@ pub(super) async fn schedule_with_term(
     let needs_sweep = within_us == 0 || (app.is_embedded() && erasures.is_sweep_due());
     let mut report = ErasureReport::default();
     report.copies.extend(places_that_sweeps_miss(app.node(), &keys, term));
-    let RowErasure { mut left, checkpoint, .. } = message(app, report, Vec::new());
+    let RowErasure { mut left, mut actions, checkpoint, .. } = message(app, report, Vec::new());
     if app.is_embedded() && !needs_sweep {
-        left.push(
-            "no server runs that could start the sweep; before the deadline, run `lineate serve`, or \
-             `lineate erase --within 0s`"
-                .to_owned(),
+        let warning = phrase!(
+            "no server runs that could start the sweep; before the deadline, run `lineate serve`, or {sweep}";
+            sweep = Action::sweep_erasures()
         );
+        actions.extend(lineate_proto::actions(warning.actions()));
+        left.push(warning.to_string());
     }
     Ok(ScheduledErasure {
         record: record.to_string(),
         keys: keys.values().map(|keys| keys.len() as u64).sum(),
         deadline_us: deadline.0,
         left,
+        actions,
         needs_sweep,
         checkpoint,
         ..ScheduledErasure::default()

@@ -544,7 +544,7 @@ fn check_reading(record: &Record, private: &BTreeSet<(Name, String)>) -> Result<
         true => Err(Error::Forbidden(format!(
             "this evidence needs the role `read` in project `{}`, because the record of a file names a feature that is not shared",
             source.project
-        ))),
+        ).into())),
         false => Ok(()),
     }
 }

@@ -135,9 +135,12 @@ fn check_listable(app: &App, plan: &LookupPlan) -> Result<()> {
     for read in plan.service().views.iter().filter(|read| read.sent_keys().next().is_some()) {
         let (project, name) = (&read.view.project, &read.view.name);
         app.check_project(project).map_err(|refusal| {
-            Error::Forbidden(format!(
-                "name the entities, because a share does not list those of {project}/{name}: {refusal}"
-            ))
+            Error::Forbidden(
+                format!(
+                    "name the entities, because a share does not list those of {project}/{name}: {refusal}"
+                )
+                .into(),
+            )
         })?;
     }
     Ok(())

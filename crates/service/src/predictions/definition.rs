@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use lineate_node::{Error as NodeError, LogLayout};
 use lineate_state::catalog::{Catalog, Export, authored};
-use lineate_types::{DataType, DurationUs, ErrorKind, Name, ViewDefinition};
+use lineate_types::{DataType, DurationUs, ErrorKind, HasKind, Name, ViewDefinition, phrase};
 
 use crate::{
     App, Error, Result, blocking,
@@ -86,7 +86,7 @@ impl Log {
                 self.name
             );
             let allowed = app.for_writing().and_then(|writer| writer.check_project(&self.project));
-            allowed.map_err(|error| Error::Forbidden(format!("{why}: {error}")))?;
+            allowed.map_err(|error| Error::Forbidden(phrase!("{why}: {error}"; error = error.phrase())))?;
         }
         let (entities, mut view) = match present {
             Some(present) => (Vec::new(), Export { catalog, texts: app }.view(present)),

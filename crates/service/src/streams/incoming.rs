@@ -188,7 +188,7 @@ fn cut_short(status: &Status) -> Error {
     match status.code() {
         tonic::Code::Unavailable => unavailable(status),
         // The caller lost its access.
-        tonic::Code::Unauthenticated => Error::Unauthenticated(status.message().to_owned()),
+        tonic::Code::Unauthenticated => Error::Unauthenticated(status.message().into()),
         _ => Error::Invalid(format!("the stream was interrupted: {}", status.message())),
     }
 }

@@ -78,7 +78,7 @@ fn report(check: StoreCheck) -> VerifyReport {
     ];
     let checks = checks.into_iter().map(|(name, count, bytes)| Check { name: name.to_owned(), count, bytes });
     let node = check.node.map(|node| Check {
-        name: format!("only node {node} was checked; ask each other node with --addr"),
+        name: format!("only node {node} was checked; ask each other node at its own address"),
         count: 1,
         bytes: 0,
     });

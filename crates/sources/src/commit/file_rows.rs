@@ -16,7 +16,7 @@ use lineate_node::{
     sources::{ComparedFile, SourceFile, write::Receiver},
 };
 use lineate_state::catalog::sources::TIMESTAMP;
-use lineate_types::{EventIdentity, Notice, TimestampUs};
+use lineate_types::{EventIdentity, Notice, Phrase, TimestampUs, phrase};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -65,7 +65,7 @@ impl<'a> SourceWriter<'a> {
         file: &SourceFile,
         path: &str,
         time: TimestampUs,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<Phrase>> {
         let mut reader = self.open_file(file).await?;
         let mut rows_before = 0;
         loop {
@@ -243,7 +243,7 @@ impl FileReader {
 }
 
 /// A notice as the status of a source shows it: with the keys of the view in the place of options.
-pub(super) fn line_of(Notice { column, message, .. }: &Notice) -> String {
+pub(super) fn line_of(Notice { column, message, .. }: &Notice) -> Phrase {
     let message = message.in_view();
-    if column.is_empty() { message.to_string() } else { format!("`{column}`: {message}") }
+    if column.is_empty() { message } else { phrase!("`{column}`: {message}"; message = message) }
 }

@@ -19,7 +19,9 @@ use lineate_node::{
 use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
 use lineate_state::{catalog::sources::Origin, command::SourceStep, meta::StoredSource};
-use lineate_types::{ErrorKind, HasKind, Name, Notice, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{
+    ErrorKind, HasKind, Name, Notice, Phrase, TimestampUs, VersionedName, ViewDefinition, limits,
+};
 
 use super::{file_rows::line_of, spool::Spool};
 use crate::messages::{Converted, Converter, Rejected, RejectedChange, rejected_rows};
@@ -405,7 +407,7 @@ impl<'a> SourceWriter<'a> {
 
     /// Shows notices in the status, if a task follows the source.
     fn show<'n>(&self, notices: impl IntoIterator<Item = &'n Notice>) {
-        let lines: BTreeSet<String> = notices.into_iter().map(line_of).collect();
+        let lines: BTreeSet<Phrase> = notices.into_iter().map(line_of).collect();
         let key = (self.stored.project.clone(), self.stored.source.view.clone());
         if let Some(observation) = self.node.observations().lock().get_mut(&key) {
             observation.of_rows = lines.into_iter().take(NOTICES).collect();

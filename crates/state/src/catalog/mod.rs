@@ -510,10 +510,11 @@ pub(crate) fn check_events(from: &ViewDefinition, to: &ViewDefinition) -> Result
         (old, new) => old == new,
     };
     if !is_same || from.computation.is_some() {
-        return Err(Error::Invalid(format!(
+        return Err(Problem::invalid(phrase!(
             "{to} has events, and `fill` only copies written events with the same `identity`, which {from} lacks; load the files \
-             again, or export the rows (`lineate export`) and ingest them, but an exported `known_at` overrides a new delay"
-        )));
+             again, or export the rows ({export}) and ingest them, but an exported `known_at` overrides a new delay";
+            export = Action::command_export()
+        )).into());
     }
     // Lookups of that revision would prefer a dated copy to its later corrections without a created time.
     if !to.revision.ranks_undated_events_by_commit()

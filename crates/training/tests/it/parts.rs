@@ -227,8 +227,9 @@ async fn an_erasure_names_parts_whose_sample_lacks_the_key() {
     commit(&node, &ticket, &parts).await.expect("is recorded");
     let plan = plan_erasure(&node, None, lga(), ErasureTerm::Ordinary, quiet()).await.expect("plans");
     assert!(plan.rows.datasets.is_empty() && plan.incomplete.is_some(), "{plan:?}");
-    let is_named =
-        |(_, message): &(_, String)| message.contains("parted@v1") && message.contains("s3://sets/parted");
+    let is_named = |(_, message): &(_, lineate_types::Phrase)| {
+        message.contains("parted@v1") && message.contains("s3://sets/parted")
+    };
     assert!(plan.copies.iter().any(is_named), "{plan:?}");
 
     erase_rows(&node, &tester(), lga(), "order".into(), quiet()).await.expect("erases");

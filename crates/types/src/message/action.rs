@@ -97,6 +97,9 @@ actions! {
         option_from() => "--from VIEW";
         refresh(view) => "lineate refresh <view>";
         refresh_at(view) => "lineate refresh <view> --at TIME";
+        refresh_for(view, time) => "lineate refresh <view> --at <time>";
+        refresh_again(view, time) => "lineate refresh <view> --at <time> --again";
+        refresh_outdated_of(view) => "lineate refresh <view> --outdated";
         refresh_outdated() => "lineate refresh --outdated";
         refresh_outdated_in(project) => "lineate refresh --outdated --project <project>";
         option_at() => "--at";
@@ -104,14 +107,20 @@ actions! {
         withdraw(node) => "lineate withdraw <node>";
         withdraw_since(node, day) => "lineate withdraw <node> --since <day>";
         option_since() => "--since";
+        option_erased_entity() => "--entity";
+        erase_rejected_file(project) => "--entity <project>/rejected_message=PATH";
+        sweep_erasures() => "lineate erase --within 0s";
 
         // Sources.
         list_sources() => "lineate source status";
+        show_source(view) => "lineate source status <view>";
         pause_source(view) => "lineate source pause <view>";
         resume_source(view) => "lineate source resume <view>";
+        command_resume_source() => "lineate source resume";
         accept_gap(view) => "lineate source resume <view> --accept-gap";
         option_accept_gap() => "--accept-gap";
         retry_source(view) => "lineate source retry <view>";
+        command_retry_source() => "lineate source retry";
         replay_source(view) => "lineate source replay <view>";
         command_replay_source() => "lineate source replay";
         plan_replay(view) => "lineate source replay <view> --plan";
@@ -120,8 +129,11 @@ actions! {
         // Reads and training sets.
         command_get() => "lineate get";
         command_sql() => "lineate sql";
+        command_export() => "lineate export";
         command_create_dataset() => "lineate dataset create";
         find_leaks(dataset) => "lineate dataset leaks <dataset>";
+        show_dataset(dataset) => "lineate dataset show <dataset>";
+        verify_dataset(dataset) => "lineate dataset verify <dataset>";
         mode(mode) => "--mode <mode>";
         option_service() => "--service";
         option_time() => "--time";
@@ -144,10 +156,16 @@ actions! {
         despite_reason() => "--despite REASON";
         command_check() => "lineate check";
         check(node) => "lineate check <node>";
+        explain(prediction) => "lineate explain <prediction>";
+        explain_quoted(prediction) => "lineate explain '<prediction>'";
+        command_verify() => "lineate verify";
 
         // Connections.
         option_address() => "--addr";
         connect(address) => "--addr <address>";
+        use_project(project) => "--project <project>";
+        option_token() => "--token";
+        option_certificate() => "--tls-cert";
     }
     reading {
         name_feature(column, name) => "--column <column>=<name>", "`from: <name>` in the feature `<column>`";

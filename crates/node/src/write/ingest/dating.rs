@@ -8,7 +8,7 @@ use lineate_replica::{
 };
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{LoadId, Refusal, meta::Meta};
-use lineate_types::{Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition};
+use lineate_types::{Action, Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition, phrase};
 use tokio::task::spawn_blocking;
 
 use super::{Loading, Receiver, Segments, Source, Sources, Stopped};
@@ -180,10 +180,11 @@ impl Loading<'_> {
 fn notice_of_unread_rows(view: &ViewDefinition) -> Notice {
     Notice::new(
         NoticeCode::RowsUnreadable,
-        format!(
+        phrase!(
             "the stored rows of `{}` could not be read, so loaded rows may lose to versions with a later created time without being counted; \
-                 run `lineate verify`",
-            view.name
+                 run {verify}",
+            view.name;
+            verify = Action::command_verify()
         ),
     )
 }

@@ -44,7 +44,7 @@ pub(super) fn find<'d>(derivation: &'d Derivation, wanted: &VersionedName) -> Re
     };
     let view =
         derivation.views.iter().filter(is_wanted).max_by_key(|view| view.version).ok_or_else(|| {
-            Error::NotFound(format!("there is no view `{wanted}` in the project; `lineate show` lists them"))
+            Error::NotFound(format!("there is no view `{wanted}` in the project; `SHOW TABLES` lists them"))
         })?;
     found.opened.insert(view.id);
     Ok(view)

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use lineate_storage::{Founding, Member};
-use lineate_types::PeerId;
+use lineate_types::{Action, PeerId, Problem, phrase};
 
 use crate::{Error, Result};
 
@@ -31,12 +31,14 @@ impl Membership {
             };
         };
         if !is_member {
-            return Err(Error::Invalid(format!(
-                "{} belongs to node {} of a cluster; reach the cluster with --addr, or start the node with \
+            return Err(Problem::invalid(phrase!(
+                "{} belongs to node {} of a cluster; reach the cluster with {option}, or start the node with \
                  `lineate serve` and its cluster settings",
                 directory.display(),
-                peer.node()
-            )));
+                peer.node();
+                option = Action::option_address()
+            ))
+            .into());
         }
         let founding = cluster.ok_or_else(|| {
             Error::Invalid(format!("{} was never made a member of a cluster", directory.display()))

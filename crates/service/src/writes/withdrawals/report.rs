@@ -291,31 +291,35 @@ fn computed(
     let view = versions.max_by_key(|view| view.version).filter(|view| holds_rows_of(view).is_none())?;
     let title = format!("load:{}/l{}", view.project, id.0);
     if load.kind().refreshed_for().is_some_and(|at| needs_replacement(meta, view, id, at, removed)) {
-        let command = format!("lineate refresh {}/{} --outdated", view.project, view.name);
-        return Some(ComputedLoad { command, load: title, view: view.to_string() });
+        let refresh = Action::refresh_outdated_of(format!("{}/{}", view.project, view.name));
+        return Some(computed_load(title, view, &[refresh]));
     }
+    let target = format!("{}/{view}", view.project);
     let again = match load.kind() {
-        LoadKind::Refresh(Some(at)) if is_repetition => {
-            format!(" && lineate refresh {}/{view} --at {at} --again", view.project)
-        }
-        LoadKind::Refresh(Some(at)) => format!(" && lineate refresh {}/{view} --at {at}", view.project),
+        LoadKind::Refresh(Some(at)) if is_repetition => Some(Action::refresh_again(target, at)),
+        LoadKind::Refresh(Some(at)) => Some(Action::refresh_for(target, at)),
         LoadKind::Fill(from) | LoadKind::Release(from) | LoadKind::ReleaseDeletions(from) => {
-            match meta.catalog().view_by_id(from.view) {
-                Some(from) => format!(" && lineate fill {}/{view} --from {from}", view.project),
-                None => String::new(),
-            }
+            meta.catalog().view_by_id(from.view).map(|from| Action::fill_from(target, from))
         }
         LoadKind::Files
         | LoadKind::Remainder
         | LoadKind::Values(_)
         | LoadKind::Replay(_)
-        | LoadKind::Refresh(None) => String::new(),
+        | LoadKind::Refresh(None) => None,
     };
-    Some(ComputedLoad {
-        command: format!("lineate withdraw {title}{again}"),
+    let steps: Vec<Action> = [Action::withdraw(&title)].into_iter().chain(again).collect();
+    Some(computed_load(title, view, &steps))
+}
+
+/// The entry of a load, with the steps that replace it as one line for a shell.
+fn computed_load(title: String, view: &ViewDefinition, steps: &[Action]) -> ComputedLoad {
+    let commands: Vec<String> = steps.iter().map(|step| step.text().trim_matches('`').to_owned()).collect();
+    ComputedLoad {
         load: title,
         view: view.to_string(),
-    })
+        command: commands.join(" && "),
+        actions: lineate_proto::actions(steps),
+    }
 }
 
 /// For each history, the event time before which a retention has removed its rows.

@@ -356,10 +356,11 @@ impl ReplayWork {
             ..plan.counts.clone()
         };
         if has_dependent_changes && (counts.rewrites || counts.added + counts.returned > 0) {
-            return Err(refusal(
+            return Err(refusal(phrase!(
                 "the updates and deletions of its topic depend on the rows before them, so only the features of present rows can be \
-                 replayed; if the version has started empty, run `lineate fill` first; otherwise define a new view with this source",
-            ));
+                 replayed; if the version has started empty, run {fill} first; otherwise define a new view with this source";
+                fill = Action::command_fill()
+            )));
         }
         if !counts.is_to_commit(self.options) {
             return Ok(counts);
