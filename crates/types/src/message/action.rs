@@ -230,7 +230,7 @@ impl Action {
         Some(template::fill(self.form.in_view?, Language::Yaml, &self.arguments()))
     }
 
-    /// The command or option that is spelled like this. Only [`Phrase::from_stored`](super::Phrase::from_stored) needs it.
+    /// The command or option that is spelled like this. Only [`read_stored_text`](super::read_stored_text) needs it.
     pub(super) fn parse(words: &str) -> Option<Self> {
         if !words.starts_with("lineate ") && !words.starts_with("--") {
             return None;
