@@ -12,7 +12,7 @@ const NAMED: usize = 10;
 /// Follows the column of a recorded finding of skew. The column is a key, and the same feature has a finding of drift.
 const SKEW_SUFFIX: &str = " (skew)";
 
-/// How a monitor's summary begins if its alias has no version. Stored results have only these words, so they must not change.
+/// How a monitor's summary begins if its alias has no version. A view of results without codes has only these words.
 pub(crate) const NO_VERSION: &str = "no version has the alias";
 
 /// How the finding of a column begins if its distribution is not compared. The same holds for these words.
@@ -77,7 +77,10 @@ pub struct Finding {
     /// The id of a prediction with skew. It is a value of a row, so it is not recorded.
     #[serde(skip)]
     pub(crate) example: Option<String>,
-    /// What exactly it says, if other code reacts to that. It is not recorded.
+    /// Where the log has that prediction.
+    #[serde(skip)]
+    pub example_row: Option<LogPosition>,
+    /// What exactly it says, if other code reacts to that.
     #[serde(skip)]
     pub(crate) code: Option<FindingCode>,
 }
@@ -97,6 +100,22 @@ pub(crate) enum FindingCode {
     NotCompared,
 }
 
+impl FindingCode {
+    /// The codes that are recorded, with their values in the column `code`. The others only matter while a check runs.
+    const RECORDED: [(Self, &str); 2] =
+        [(Self::NoVersion, "no_version"), (Self::NotCompared, "not_compared")];
+
+    /// Its value in the column `code`, if it is recorded.
+    pub(crate) fn encode(self) -> Option<String> {
+        Self::RECORDED.into_iter().find(|(code, _)| *code == self).map(|(_, name)| name.to_owned())
+    }
+
+    /// Undoes [`Self::encode`]. `None` for a code of a later release.
+    pub(crate) fn decode(value: &str) -> Option<Self> {
+        Self::RECORDED.into_iter().find(|(_, name)| *name == value).map(|(code, _)| code)
+    }
+}
+
 impl State {
     /// Its name.
     pub const fn as_str(self) -> &'static str {
@@ -114,7 +133,7 @@ impl State {
 
 impl Finding {
     /// The statistic of the share of predictions that differ from training.
-    pub(crate) const SKEW: &str = "skew";
+    pub const SKEW: &str = "skew";
 
     /// Whether it has passed without a comparison of the distribution of its column.
     pub fn is_uncompared(&self) -> bool {
@@ -124,8 +143,9 @@ impl Finding {
     /// Makes its example the cause, for a caller who may read the rows.
     #[must_use]
     pub fn with_example(mut self) -> Self {
-        if let Some((detail, id)) = self.detail.as_mut().zip(self.example.take()) {
-            self.cause = LogPosition::replace_by_id(detail, &id);
+        if let (Some(detail), Some(id), Some(row)) = (&mut self.detail, self.example.take(), self.example_row)
+        {
+            self.cause = Some(row.replace_by_id(detail, &id));
         }
         self
     }
@@ -135,7 +155,7 @@ impl Finding {
         if let Some((detail, _)) = self.detail.as_mut().zip(self.cause.take()) {
             detail.push_str("; `lineate check` says why");
         }
-        Self { example: None, code: None, ..self }
+        Self { example: None, ..self }
     }
 
     pub(crate) fn caused_by(self, error: &crate::Error) -> Self {
@@ -155,13 +175,9 @@ impl Finding {
         if self.is_skew() { format!("{}{SKEW_SUFFIX}", self.column) } else { self.column.clone() }
     }
 
-    /// A recorded finding as it was found: undoes [`Self::recorded_column`], and tells its code from its text.
-    pub(crate) fn read_back(self) -> Self {
-        let column = self.column.trim_end_matches(SKEW_SUFFIX).to_owned();
-        let detail = self.detail.as_deref().unwrap_or_default();
-        let beginnings = [(NO_VERSION, FindingCode::NoVersion), (NOT_COMPARED, FindingCode::NotCompared)];
-        let code = beginnings.into_iter().find(|(words, _)| detail.starts_with(*words)).map(|(_, code)| code);
-        Self { column, code, ..self }
+    /// Undoes [`Self::recorded_column`].
+    pub(crate) fn with_plain_column(self) -> Self {
+        Self { column: self.column.trim_end_matches(SKEW_SUFFIX).to_owned(), ..self }
     }
 
     pub(crate) fn new(column: &str, state: State, detail: impl Into<String>) -> Self {

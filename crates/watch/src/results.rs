@@ -9,13 +9,18 @@ use arrow::array::Array;
 use lineate_intake::values;
 use lineate_node::{InputRows, Node, WantedRows, WantedVersions, history_schema, system};
 use lineate_segment::segment::TimeRange;
-use lineate_state::catalog::{authored::Definitions, watches::RESULTS};
-use lineate_types::{Name, TimestampUs, ViewDefinition, Withdrawals, limits};
+use lineate_state::catalog::{
+    authored::Definitions,
+    watches::{CODED_RESULT_FEATURES, RESULTS},
+};
+use lineate_types::{
+    Name, StoredMeaning, TimestampUs, ViewDefinition, Withdrawals, limits, read_stored_text,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    CheckResult, Finding, Present, Result, State, alerts, blocking,
+    CheckResult, Finding, LogPosition, Present, Result, State, alerts, blocking,
     latest_rows::HistoryStamp,
     result::{FindingCode, optional_time},
     writers::Writers,
@@ -38,14 +43,55 @@ pub(crate) struct Row {
     pub(crate) since: Option<TimestampUs>,
     /// The id of the alert, if the outcome has changed.
     pub(crate) alert: Option<String>,
+    /// The code of the finding.
+    pub(crate) code: Option<String>,
+    /// Where the log has the example of the finding.
+    pub(crate) example_row: Option<String>,
     #[serde(rename = "__deleted")]
     pub(crate) is_deleted: bool,
 }
 
 impl Row {
     pub(crate) fn new(check: &str, at: TimestampUs, finding: Finding) -> Self {
+        let code = finding.code.and_then(FindingCode::encode);
+        let example_row = finding.example_row.map(LogPosition::encode);
         let finding = Finding { column: finding.recorded_column(), ..finding.without_cause() };
-        Self { check: check.to_owned(), checked_at: Some(at), finding, ..Self::default() }
+        Self { check: check.to_owned(), checked_at: Some(at), finding, code, example_row, ..Self::default() }
+    }
+
+    /// Its finding as it was found.
+    fn found(&self) -> Finding {
+        Finding {
+            code: self.code.as_deref().and_then(FindingCode::decode),
+            example_row: self.example_row.as_deref().and_then(LogPosition::decode),
+            ..self.finding.clone().with_plain_column()
+        }
+    }
+
+    /// Fills in the columns that a view lacks if it was defined below level 20.
+    fn with_codes_from_detail(mut self) -> Self {
+        for meaning in read_stored_text(self.finding.detail.as_deref().unwrap_or_default()) {
+            match meaning {
+                StoredMeaning::NoVersion => self.code = FindingCode::NoVersion.encode(),
+                StoredMeaning::NotCompared => self.code = FindingCode::NotCompared.encode(),
+                StoredMeaning::Example { commit_time, ordinal } => {
+                    self.example_row = Some(LogPosition { commit_time, ordinal }.encode());
+                }
+                _ => {}
+            }
+        }
+        self
+    }
+
+    /// The row as a line of NDJSON for a view.
+    fn line(&self, view: &ViewDefinition) -> String {
+        let mut row = serde_json::to_value(self).expect("invariant: texts and numbers are JSON");
+        if let Value::Object(cells) = &mut row
+            && !has_codes(view)
+        {
+            cells.retain(|name, _| !CODED_RESULT_FEATURES.contains(&name.as_str()));
+        }
+        format!("{row}\n")
     }
 
     /// Removes a part of a check from the latest results.
@@ -73,6 +119,10 @@ fn view(node: &Node, project: &Name) -> Option<ViewDefinition> {
     let meta = node.meta().read();
     let view = meta.catalog().view_versions(project, &Name::new(RESULTS).ok()?).pop()?;
     (view.keys.len() == 2 && view.feature("alert").is_some()).then(|| view.clone())
+}
+
+fn has_codes(view: &ViewDefinition) -> bool {
+    CODED_RESULT_FEATURES.into_iter().all(|name| view.feature(name).is_some())
 }
 
 /// The last result of each check of a project, by its name. It is unknown if the store may have written a later one than it can tell.
@@ -190,19 +240,20 @@ fn results_of(project: &Name, rows: Vec<Row>) -> Vec<CheckResult> {
     let (summaries, parts): (Vec<Row>, Vec<Row>) =
         rows.into_iter().partition(|row| row.finding.column.is_empty());
     let mut findings: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
-    for Row { check, checked_at, finding, .. } in parts {
-        findings.entry((check, checked_at)).or_default().push(finding.read_back());
+    for row in parts {
+        let finding = row.found();
+        findings.entry((row.check, row.checked_at)).or_default().push(finding);
     }
     let result = |row: Row| {
         let mut findings = findings.remove(&(row.check.clone(), row.checked_at)).unwrap_or_default();
         findings
             .sort_by(|left, right| left.column.cmp(&right.column).then(right.is_skew().cmp(&left.is_skew())));
-        let (models, since) = (row.models(), row.since);
+        let (models, since, summary) = (row.models(), row.since, row.found());
         Some(CheckResult {
             findings,
             models,
             since,
-            ..CheckResult::new(project, row.check, row.checked_at?, row.finding.read_back())
+            ..CheckResult::new(project, row.check, row.checked_at?, summary)
         })
     };
     summaries.into_iter().filter_map(result).collect()
@@ -219,6 +270,7 @@ async fn read(
     is_wanted: impl Fn(&Row) -> bool + Send + 'static,
 ) -> Result<Vec<Row>> {
     let columns: Vec<usize> = (0..history_schema(&view).fields().len() - 1).collect();
+    let has_codes = has_codes(&view);
     let rows = node.reads().open_rows(Arc::new(view), present.up_to, wanted, Arc::default()).await?;
     blocking(move || {
         let mut found = Vec::new();
@@ -230,7 +282,8 @@ async fn read(
                 let cells =
                     cells.map(|(field, column)| (field.name().clone(), values::json(field, column, row)));
                 let row = serde_json::from_value::<Row>(Value::Object(cells.collect())).ok();
-                found.extend(row.filter(|row| !row.is_deleted && is_wanted(row)));
+                let row = row.filter(|row| !row.is_deleted && is_wanted(row));
+                found.extend(if has_codes { row } else { row.map(Row::with_codes_from_detail) });
             }
             Ok(())
         })?;
@@ -244,7 +297,8 @@ pub(crate) async fn write(node: &Node, writers: &Writers, project: &Name, rows: 
     if view(node, project).is_none()
         && node.meta().read().catalog().watches().any(|watch| watch.project == *project)
     {
-        let definitions = Definitions::of_results(project.clone());
+        let level = node.meta().read().level();
+        let definitions = Definitions::of_results(project.clone(), level);
         let is_free = definitions
             .views
             .iter()
@@ -260,14 +314,35 @@ pub(crate) async fn write(node: &Node, writers: &Writers, project: &Name, rows: 
         // Seals the run, so that these rows begin one of their own.
         node.reads().snapshot(None, &[view.history]).await?;
     }
-    let line = |row: &Row| serde_json::to_string(row).expect("invariant: texts and numbers are JSON") + "\n";
+    let lines: String = rows.iter().map(|row| row.line(&view)).collect();
     let pusher = node.writes().pusher(&system(), &view);
-    let push =
-        pusher.prepare(InputRows::Ndjson(rows.iter().map(line).collect::<String>().into()), 0, None).await?;
+    let push = pusher.prepare(InputRows::Ndjson(lines.into()), 0, None).await?;
     let before = HistoryStamp::of(node, &view);
     pusher.write(push).await?.await?;
     if let Some((before, after)) = before.zip(HistoryStamp::of(node, &view)) {
         writers.latest.add(project, &before, &after, rows);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::result::{NO_VERSION, NOT_COMPARED};
+
+    #[test]
+    fn a_view_without_codes_says_the_same_in_its_details() {
+        let position = LogPosition { commit_time: TimestampUs(1_700_000_000_000_001), ordinal: 17 };
+        let skew = Finding::new("price", State::Failed, format!("it differs; {}", position.words()));
+        for finding in [
+            Finding::new("", State::Unknown, NO_VERSION).with_code(FindingCode::NoVersion),
+            Finding::new("price", State::Passed, NOT_COMPARED).with_code(FindingCode::NotCompared),
+            Finding { example_row: Some(position), ..skew },
+        ] {
+            let row = Row::new("model:churn@production", TimestampUs(0), finding.clone());
+            assert_eq!(row.found(), finding);
+            let without_codes = Row { code: None, example_row: None, ..row };
+            assert_eq!(without_codes.with_codes_from_detail().found(), finding);
+        }
+    }
 }

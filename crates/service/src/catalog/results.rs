@@ -1,6 +1,9 @@
 //! Keeps callers from changing the view `check_results`. Their rows would not count, but queries would show them.
 
-use lineate_state::catalog::{authored::Definitions, watches::RESULTS};
+use lineate_state::{
+    catalog::{authored::Definitions, watches::RESULTS},
+    level::Level,
+};
 use lineate_types::{Action, ErrorKind, Name, Problem, ViewId, phrase};
 
 use crate::{App, Error, Result};
@@ -51,5 +54,8 @@ fn is_protected(app: &App, project: &Name, view: &Name, entity: &Name) -> bool {
 /// A project without checks can have a view of its own with this name. It has another entity.
 pub(super) fn has_results(project: &Name, view: &Name, entity: &Name) -> bool {
     view.as_str() == RESULTS
-        && Definitions::of_results(project.clone()).entities.iter().any(|own| own.name == *entity)
+        && Definitions::of_results(project.clone(), Level::SUPPORTED)
+            .entities
+            .iter()
+            .any(|own| own.name == *entity)
 }

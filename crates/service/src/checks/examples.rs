@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use lineate_proto::v1::{CheckReport, CheckResult, ListChecksRequest};
+use lineate_proto::v1::{CheckFinding, CheckReport, CheckResult, ListChecksRequest};
 use lineate_types::TimestampUs;
-use lineate_watch::LogPosition;
+use lineate_watch::{Finding, LogPosition};
 
 use super::{add_cause, list, title};
 use crate::{App, Result, messages::parse, reads::Action};
@@ -31,26 +31,43 @@ pub async fn list_with_examples(app: &App, request: &ListChecksRequest) -> Resul
 /// their advice to run the check.
 pub async fn name_examples(app: &App, result: &mut CheckResult) -> BTreeMap<String, String> {
     let mut of_features = BTreeMap::new();
-    let read = tokio::time::timeout(READ_TIMEOUT, read_ids(app, result)).await;
-    let Ok(Ok(ids)) = read else { return of_features };
-    for finding in &mut result.findings {
-        if let Some(id) = LogPosition::in_detail(&finding.detail).and_then(|position| ids.get(&position)) {
-            let cause = LogPosition::replace_by_id(&mut finding.detail, id);
-            add_cause(finding, cause);
+    let read = tokio::time::timeout(READ_TIMEOUT, read_examples(app, result)).await;
+    let Ok(Ok(examples)) = read else { return of_features };
+    for finding in result.findings.iter_mut().filter(|finding| is_skew(finding)) {
+        if let Some((row, id)) = examples.get(&finding.column) {
+            let cause = row.replace_by_id(&mut finding.detail, id);
+            add_cause(finding, Some(cause));
             of_features.insert(finding.column.clone(), id.clone());
         }
     }
     of_features
 }
 
-async fn read_ids(app: &App, result: &CheckResult) -> Result<BTreeMap<LogPosition, String>> {
-    let wanted: BTreeSet<LogPosition> =
-        result.findings.iter().filter_map(|finding| LogPosition::in_detail(&finding.detail)).collect();
-    if wanted.is_empty() {
+fn is_skew(finding: &CheckFinding) -> bool {
+    finding.statistic == Finding::SKEW
+}
+
+/// The position and the id of the example of each feature that has one.
+async fn read_examples(app: &App, result: &CheckResult) -> Result<BTreeMap<String, (LogPosition, String)>> {
+    if !result.findings.iter().any(is_skew) {
         return Ok(BTreeMap::new());
     }
     let project = parse::reference("project", &result.project)?.name.name;
     app.check_project(&project)?;
+
+    // The message of a result has no positions, so they come from its record.
+    let last = app.watcher().last(app.node(), &project).await?;
+    let recorded = last
+        .into_iter()
+        .find(|one| one.check == result.check && Some(one.checked_at.0) == result.checked_at_us);
+    let findings = recorded.map(|one| one.findings).unwrap_or_default();
+    let rows: BTreeMap<String, LogPosition> =
+        findings.into_iter().filter_map(|finding| Some((finding.column, finding.example_row?))).collect();
+    if rows.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let wanted: BTreeSet<LogPosition> = rows.values().copied().collect();
     let defined = app.catalog().watch(&project, &result.check).cloned();
     let window = result.summary.as_ref().and_then(|summary| summary.window_us).map(TimestampUs);
     let Some((defined, window)) = defined.zip(window) else { return Ok(BTreeMap::new()) };
@@ -62,5 +79,6 @@ async fn read_ids(app: &App, result: &CheckResult) -> Result<BTreeMap<LogPositio
         let _permit = permit;
         reader.watcher().prediction_ids(reader.node(), &defined, window, wanted).await
     });
-    Ok(reading.await.map_err(lineate_node::Error::from)??)
+    let ids = reading.await.map_err(lineate_node::Error::from)??;
+    Ok(rows.into_iter().filter_map(|(column, row)| Some((column, (row, ids.get(&row)?.clone())))).collect())
 }

@@ -31,6 +31,8 @@ const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] =
 /// How a request chooses the revisions of its definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Revising {
+    /// The level of the store. It decides which columns a view gets that the store defines for itself.
+    pub level: Level,
     /// The latest revision that all nodes can read.
     pub latest: Revision,
     /// Whether existing names get it, too.
@@ -106,11 +108,12 @@ impl ExpressionEngine for OnlyCheck<'_> {
 
 impl Revising {
     /// For a store whose level is unknown.
-    pub(super) const AT_ANY_LEVEL: Self = Self { latest: Revision::FIRST, upgrade: false };
+    pub(super) const AT_ANY_LEVEL: Self =
+        Self { level: Level::FIRST, latest: Revision::FIRST, upgrade: false };
 
     /// For a store of some level.
     pub fn at(level: Level, upgrade: bool) -> Self {
-        Self { latest: Self::latest_at(level), upgrade }
+        Self { level, latest: Self::latest_at(level), upgrade }
     }
 
     /// The latest revision that a store of some level accepts.

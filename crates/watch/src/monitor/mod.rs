@@ -94,11 +94,13 @@ pub(crate) async fn run(
     let Some(Watched { model, reference, parts, of_other_sets, trained, joins, log, mut findings }) = watched
     else {
         let Monitor { model, alias, .. } = monitor;
-        let why = match at < present.now {
-            true => format!("no version had the alias at {at}"),
-            false => format!("{NO_VERSION}; `lineate model promote {model}@vN {alias}` gives it to one"),
+        result.summary = match at < present.now {
+            true => Finding::new("", State::Unknown, format!("no version had the alias at {at}")),
+            false => {
+                let why = format!("{NO_VERSION}; `lineate model promote {model}@vN {alias}` gives it to one");
+                Finding::new("", State::Unknown, why).with_code(FindingCode::NoVersion)
+            }
         };
-        result.summary = Finding::new("", State::Unknown, why);
         return Ok(());
     };
     let (title, window) = (models::title(&model), Window::before(at, monitor.window));

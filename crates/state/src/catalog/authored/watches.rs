@@ -6,7 +6,10 @@ use lineate_types::{Hash, Name};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Definitions, Entity, Feature, TypedName, View};
-use crate::catalog::watches::{BROKEN_RULES, Expectation, FROM_RULES, RESULTS};
+use crate::{
+    catalog::watches::{BROKEN_RULES, CODED_RESULT_FEATURES, Expectation, FROM_RULES, RESULTS},
+    level::Level,
+};
 
 /// How long results are kept.
 const RESULTS_KEPT: &str = "400d";
@@ -139,7 +142,7 @@ impl Definitions {
     }
 
     /// The view for the results of a project's checks, and its entity (`docs/checks.md#results-and-alerts`).
-    pub fn of_results(project: Name) -> Self {
+    pub fn of_results(project: Name, level: Level) -> Self {
         let name = |text: &str| Name::new(text).expect("invariant: lower-case letters and `_` are a name");
         let key = |key| TypedName { name: name(key), data_type: "string".to_owned(), description: None };
         let entity = Entity {
@@ -147,7 +150,7 @@ impl Definitions {
             keys: ["check", "column"].map(key).into(),
             description: None,
         };
-        let features = [
+        let mut features = vec![
             ("state", "string"),
             ("statistic", "string"),
             ("value", "float64"),
@@ -158,13 +161,20 @@ impl Definitions {
             ("since", "timestamp"),
             ("alert", "string"),
         ];
+        // A node of an earlier release could not write them.
+        if level >= Level::V0_20 {
+            features.extend(CODED_RESULT_FEATURES.map(|feature| (feature, "string")));
+        }
         let view = View {
             entity: Some(entity.name.clone()),
             event_time: Some(name("checked_at")),
             ttl: Some(RESULTS_KEPT.to_owned()),
             retention: Some(RESULTS_KEPT.to_owned()),
             features: Some(
-                features.map(|(feature, data_type)| Feature::new(name(feature), data_type)).into(),
+                features
+                    .into_iter()
+                    .map(|(feature, data_type)| Feature::new(name(feature), data_type))
+                    .collect(),
             ),
             ..View::named(name(RESULTS))
         };

@@ -19,6 +19,7 @@ use super::{
     sources::rejects_of,
     watches::{Acceptor, Watch, holds_rows_of},
 };
+use crate::level::Level;
 
 /// The annotations of a view or service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -168,5 +169,5 @@ fn is_defined_by_store(view: &ViewDefinition) -> bool {
     let is_same = |own: &authored::View| own.name == view.name && own.entity.as_ref() == Some(&view.entity);
     holds_rows_of(view).is_some()
         || rejects_of(view).is_some()
-        || Definitions::of_results(view.project.clone()).views.iter().any(is_same)
+        || Definitions::of_results(view.project.clone(), Level::SUPPORTED).views.iter().any(is_same)
 }

@@ -253,7 +253,8 @@ impl Planner<'_> {
     }
 
     fn results_view(&mut self) -> Result<(), Error> {
-        let Definitions { entities, views, .. } = Definitions::of_results(self.project.clone());
+        let Definitions { entities, views, .. } =
+            Definitions::of_results(self.project.clone(), self.revising.level);
         let (entity, view) =
             entities.first().zip(views.first()).expect("invariant: results have an entity and a view");
         match self.catalog.view_versions(&self.project, &view.name).last() {

@@ -117,6 +117,7 @@ impl FeatureSkew {
             value: share,
             limit,
             example,
+            example_row: position,
             ..Finding::new(name, state, parts.join("; "))
         })
     }
