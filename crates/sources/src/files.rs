@@ -17,11 +17,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::{
-    commit::{
-        FileOutcome, RejectedFile, SourceWriter,
-        stored_errors::{IS_GONE, StoredError},
-    },
+    commit::{FileOutcome, RejectedFile, SourceWriter, retry_errors::IS_GONE},
     listing::{DownloadOutcome, FilePattern, ListedFile, Place},
+    messages::{RejectionCode, RejectionReason},
     mirror,
     misfit::Misfit,
     reader::{EXPIRY_COMPARISONS, Failure, is_sleep_over},
@@ -231,7 +229,8 @@ async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedF
         return Ok(());
     }
     let mut gone = writer.rejected_files().await?;
-    gone.retain(|_, file| !StoredError::parse(&file.error).is_of_lost_file);
+    let code = RejectionCode { reason: Some(RejectionReason::LostFile), has_plain_key: false };
+    gone.retain(|_, file| file.code != code);
     for file in listed {
         gone.remove(&file.path);
     }
@@ -241,7 +240,7 @@ async fn note_gone(task: &Task, writer: &mut SourceWriter<'_>, listed: &[ListedF
         .into_values()
         .zip(tags)
         .filter(|(_, tag)| retried.contains(tag))
-        .map(|(file, _)| FileOutcome::Rejected(RejectedFile { error: IS_GONE.to_owned(), ..file }))
+        .map(|(file, _)| FileOutcome::Rejected(RejectedFile { error: IS_GONE.to_owned(), code, ..file }))
         .collect();
     if !outcomes.is_empty() {
         let _turn = task.control.turn.lock().await;
@@ -491,6 +490,7 @@ impl Decisions {
             modified,
             rejected_at: *arrived,
             error: error.to_owned(),
+            code: RejectionCode::default(),
         }));
     }
 }

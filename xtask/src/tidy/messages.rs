@@ -16,7 +16,6 @@ const PYTHON_SEARCHES: [&str; 4] =
     [" in str(error)", " in error.message", " in refusal.message", " in notice.message"];
 
 const OF_LIBRARY: &str = "it reads the errors of a library, which have no other form";
-const STORED: &str = "it reads texts that are stored";
 const OF_TOPIC: &str = "its messages are those of a topic";
 
 /// The files that may search messages, and why.
@@ -30,14 +29,11 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ("crates/replica/src/blobs/objects/bucket.rs", OF_LIBRARY),
     ("crates/service/src/catalog/yaml.rs", OF_LIBRARY),
     ("crates/sources/src/bucket.rs", OF_LIBRARY),
-    ("crates/sources/src/commit/stored_errors.rs", STORED),
     ("crates/sources/src/messages/envelopes.rs", OF_TOPIC),
     ("crates/state/src/catalog/aggregates.rs", OF_LIBRARY),
     ("crates/state/src/catalog/on_demand.rs", OF_LIBRARY),
     ("crates/storage/src/kv/sled/open.rs", OF_LIBRARY),
     ("crates/training/src/leaks/warning.rs", "it only looks for a full stop"),
-    ("crates/watch/src/log_position.rs", STORED),
-    ("crates/watch/src/result.rs", STORED),
     ("python/lineate/_reader/iceberg.py", OF_LIBRARY),
     ("python/lineate/_tls.py", OF_LIBRARY),
 ];

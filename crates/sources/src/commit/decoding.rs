@@ -14,11 +14,8 @@ use lineate_node::{
 use lineate_state::command::{Offsets, SourceStep, StreamedFrom};
 use lineate_types::{EntityKey, KeyValue, limits};
 
-use super::{
-    SourceWriter,
-    key_schemas::{DECODED, next_error},
-};
-use crate::messages::{Converted, Rejected, RejectedChange};
+use super::{SourceWriter, key_schemas::with_error, retry_errors::DECODED};
+use crate::messages::{Converted, Rejected, RejectedChange, RejectionReason};
 
 /// The most messages that are read at a time.
 const MESSAGES: usize = 1_024;
@@ -204,12 +201,14 @@ fn decode_some(
     });
     let (mut changed, mut bytes, mut taken) = (Vec::new(), 0, 0_usize);
     for (old, (content, at, envelope)) in left.iter().zip(contents) {
-        let because = |error: &str| Rejected { error: next_error(old, error), ..old.clone() };
+        let because = |error: &str| with_error(old, error, None);
         let mut new = match content {
             Content::Unreadable(all) => all.get(at).map_or_else(|| old.clone(), |(why, _)| because(why)),
-            Content::Json(_) | Content::Arrow(_) => Some(because(DECODED).with_content(content, at)?)
-                .filter(|new| kept_bytes(new) <= DECODED_BYTES)
-                .unwrap_or_else(|| because(TOO_LARGE)),
+            Content::Json(_) | Content::Arrow(_) => {
+                Some(with_error(old, DECODED, Some(RejectionReason::Decoded)).with_content(content, at)?)
+                    .filter(|new| kept_bytes(new) <= DECODED_BYTES)
+                    .unwrap_or_else(|| because(TOO_LARGE))
+            }
         };
         new.envelope.schema.clone_from(&envelope.schema);
         taken += 1;

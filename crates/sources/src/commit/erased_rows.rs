@@ -30,7 +30,7 @@ use lineate_state::catalog::sources::{Changes, Origin, is_timed_by_source};
 use lineate_types::{EntityKey, Hash, KeyType, TimestampUs, ViewDefinition, limits};
 
 use super::{SourceWriter, lingering_keys::LingeringKeys};
-use crate::messages::{ChangeKind, Converted, Rejected, RowChange};
+use crate::messages::{ChangeKind, Converted, Rejected, RejectionCode, RowChange};
 
 const ERASED_KEY: &str = "its key was erased, and the table was not seen without it since; delete the row from the table; if the \
                           person has come back, insert it again after `lineate source wait`";
@@ -212,6 +212,7 @@ impl SourceWriter<'_> {
                 ..Envelope::default()
             },
             error: ERASED_KEY.to_owned(),
+            code: RejectionCode::default(),
             payload: None,
             decoded: None,
             rejected_at: now,

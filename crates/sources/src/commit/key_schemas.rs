@@ -1,6 +1,6 @@
 //! Tells the plain key of a rejected message from an encoded one that has lost its header.
 //!
-//! Levels below 15 did not keep that header, and a stored rejection does not show its level. So the error of a new one says that its key
+//! Levels below 15 did not keep that header, and a stored rejection does not show its level. So the code of a new one says that its key
 //! is plain, if the bytes leave that open.
 
 use lineate_state::{
@@ -12,15 +12,8 @@ use lineate_state::{
 };
 use lineate_types::TimestampUs;
 
-use super::stored_errors::{PLAIN_KEY, StoredError};
-use crate::messages::Rejected;
-
-/// The error of a value that a retry has decoded. Only seen if the retry ends halfway.
-pub(super) const DECODED: &str = "it is decoded now; `lineate source retry` converts it";
-/// The error of a message whose key could be text or encoded.
-pub(super) const LOST_KEY_SCHEMA: &str = "its key may be Avro or Protobuf, and messages that were rejected below level 15 lack the header \
-                               `__key_schema_id`; make its row from `payload` and `message_key`, push it unless a later \
-                               message has replaced it, and only then discard it here";
+use super::retry_errors::PLAIN_KEY;
+use crate::messages::{Rejected, RejectionCode, RejectionReason};
 
 /// The earliest time of day at which the store is known to have had level 15. It does not record when it reached that level.
 pub(super) fn headers_kept_since(meta: &Meta) -> Option<TimestampUs> {
@@ -48,19 +41,24 @@ fn needs_level_15(watch: &Watch) -> bool {
 /// Call this for a message that cannot have lost its headers.
 pub(super) fn mark_plain_key(rejected: &mut Rejected) {
     if may_lack_key_schema(rejected, true) {
+        rejected.code.has_plain_key = true;
         rejected.error.push_str(PLAIN_KEY);
     }
 }
 
-/// The text that replaces the error of a message, with its mark.
-pub(super) fn next_error(rejected: &Rejected, error: &str) -> String {
-    let mark = if StoredError::parse(&rejected.error).has_plain_key { PLAIN_KEY } else { "" };
-    format!("{error}{mark}")
+/// The same message with another error. It keeps the mark of a plain key.
+pub(super) fn with_error(rejected: &Rejected, error: &str, reason: Option<RejectionReason>) -> Rejected {
+    let mark = if rejected.code.has_plain_key { PLAIN_KEY } else { "" };
+    Rejected {
+        error: format!("{error}{mark}"),
+        code: RejectionCode { reason, ..rejected.code },
+        ..rejected.clone()
+    }
 }
 
 /// Whether a message may have been rejected below level 15, and its key may have had the id of a schema in a header.
 pub(super) fn may_lack_key_schema(rejected: &Rejected, has_registry: bool) -> bool {
-    if StoredError::parse(&rejected.error).has_plain_key {
+    if rejected.code.has_plain_key {
         return false;
     }
     let envelope = &rejected.envelope;
@@ -73,8 +71,8 @@ pub(super) fn may_lack_key_schema(rejected: &Rejected, has_registry: bool) -> bo
         return true;
     }
     // Nothing shows the level of JSON, or of a value that a retry has decoded. Most of those have plain keys, so it takes more.
-    let may_be_old =
-        envelope.schema.is_none() || [DECODED, LOST_KEY_SCHEMA].contains(&rejected.error.as_str());
+    let may_be_old = envelope.schema.is_none()
+        || matches!(rejected.code.reason, Some(RejectionReason::Decoded | RejectionReason::LostKeySchema));
     // Without a registry, a key that is JSON is read as such, whatever its header says.
     let needs_header = has_registry || serde_json::from_slice::<serde_json::Value>(key).is_err();
     may_be_old && (key.first().is_some_and(u8::is_ascii_control) || (needs_header && has_shape_of_avro(key)))
@@ -123,14 +121,19 @@ mod tests {
             ("0e8400aa-e29b-41d4-a716-446655440000", [false, false]),
             ("2048", [false, false]),
         ] {
-            for (schema, error) in [(None, ""), (Some("Paid"), DECODED), (Some("Paid"), LOST_KEY_SCHEMA)] {
+            for (schema, reason) in [
+                (None, None),
+                (Some("Paid"), Some(RejectionReason::Decoded)),
+                (Some("Paid"), Some(RejectionReason::LostKeySchema)),
+            ] {
                 let mut message = Rejected {
                     envelope: Envelope {
                         key: Some(key.into()),
                         schema: schema.map(Arc::from),
                         ..Envelope::default()
                     },
-                    error: error.to_owned(),
+                    error: String::new(),
+                    code: RejectionCode { reason, has_plain_key: false },
                     payload: Some("{}".into()),
                     decoded: schema.map(|_| Bytes::new()),
                     rejected_at: TimestampUs(0),
@@ -138,7 +141,7 @@ mod tests {
                 let found = [false, true].map(|has_registry| may_lack_key_schema(&message, has_registry));
                 assert_eq!(found, expected, "{key:?}");
                 mark_plain_key(&mut message);
-                message.error = next_error(&message, DECODED);
+                let message = with_error(&message, "it is decoded", Some(RejectionReason::Decoded));
                 assert!(!may_lack_key_schema(&message, true), "{key:?}");
             }
         }
@@ -157,6 +160,7 @@ mod tests {
             let mut message = Rejected {
                 envelope: Envelope { key: Some(key.into()), ..Envelope::default() },
                 error: String::new(),
+                code: RejectionCode::default(),
                 payload: Some("{}".into()),
                 decoded: Some(Bytes::new()),
                 rejected_at: TimestampUs(0),

@@ -22,11 +22,12 @@ use super::{
     SourceWriter,
     dating::is_delay,
     erased_rows::entity_keys,
+    retry_errors::TOO_MANY_ROWS,
     row_versions::{DELETION_MARGIN_US, RowVersion, RowVersions, TopicOrder},
-    stored_errors::TOO_MANY_ROWS,
 };
 use crate::messages::{
-    ChangeKind, Converted, Rejected, RowChange, has_keys_in_message_key, is_keyed_by_entity,
+    ChangeKind, Converted, Rejected, RejectionCode, RejectionReason, RowChange, has_keys_in_message_key,
+    is_keyed_by_entity,
 };
 
 /// The keys that are looked up while the rows in memory are locked.
@@ -240,9 +241,9 @@ impl SourceWriter<'_> {
             };
             if has_dated_states && let Some(last) = written.last() {
                 if written.len() > 1 && versions.lacks_versions_ahead(row.event_time, change.made_at) {
-                    batch
-                        .rejected
-                        .push((position, batch.sent.reject(position, TOO_MANY_ROWS.to_owned(), now)?));
+                    let mut rejected = batch.sent.reject(position, TOO_MANY_ROWS.to_owned(), now)?;
+                    rejected.code.reason = Some(RejectionReason::TooManyRows);
+                    batch.rejected.push((position, rejected));
                     continue;
                 }
                 // Behind Debezium, an entity can have several rows, of which the latest one counts.
@@ -376,7 +377,14 @@ impl SourceWriter<'_> {
 fn refilled_row(sent: &Envelope, now: TimestampUs) -> Rejected {
     let envelope =
         Envelope { place: sent.place.clone(), time: sent.time, offset: sent.offset, ..Envelope::default() };
-    Rejected { envelope, error: REFILLED_ROW.to_owned(), payload: None, decoded: None, rejected_at: now }
+    Rejected {
+        envelope,
+        error: REFILLED_ROW.to_owned(),
+        code: RejectionCode::default(),
+        payload: None,
+        decoded: None,
+        rejected_at: now,
+    }
 }
 
 /// The positions of the keys, the times, the ids and the tombstone mark among the canonical columns.

@@ -31,12 +31,12 @@ use serde_json::value::RawValue;
 use super::{
     RejectedFile, SourceWriter,
     erased_rows::entity_keys,
-    key_schemas::{LOST_KEY_SCHEMA, headers_kept_since, mark_plain_key, may_lack_key_schema, next_error},
+    key_schemas::{headers_kept_since, mark_plain_key, may_lack_key_schema, with_error},
     reconcile::values_of_row,
-    stored_errors::{StoredError, TOO_MANY_ROWS},
+    retry_errors::{LOST_KEY_SCHEMA, TOO_MANY_ROWS},
 };
 use crate::{
-    messages::{Converted, Rejected, RejectedChange},
+    messages::{Converted, Rejected, RejectedChange, RejectionReason},
     misfit::Misfit,
 };
 
@@ -104,8 +104,9 @@ impl SourceWriter<'_> {
     /// Those of [`Self::count_rejected`].
     pub(crate) async fn rejected_files(&self) -> Result<BTreeMap<String, RejectedFile>> {
         let add = |all: &mut BTreeMap<String, RejectedFile>, rows: RecordBatch| {
-            for Rejected { envelope, error, rejected_at, .. } in Rejected::of_rows(&rows)? {
-                let file = RejectedFile { path: envelope.place, modified: envelope.time, rejected_at, error };
+            for Rejected { envelope, error, code, rejected_at, .. } in Rejected::of_rows(&rows)? {
+                let file =
+                    RejectedFile { path: envelope.place, modified: envelope.time, rejected_at, error, code };
                 all.insert(file.path.clone(), file);
             }
             Ok(())
@@ -209,15 +210,25 @@ impl SourceWriter<'_> {
         }
     }
 
+    /// Why a message stays rejected whatever its content is, and the error that says so.
+    fn obstacle_to_retry(
+        &self,
+        rejected: &Rejected,
+        has_registry: bool,
+    ) -> Option<(RejectionReason, &'static str)> {
+        // A retry replaces no rows with later event times, so they would undo this change.
+        if rejected.code.reason == Some(RejectionReason::TooManyRows) {
+            return Some((RejectionReason::TooManyRows, TOO_MANY_ROWS));
+        }
+        let is_ambiguous = may_lack_key_schema(rejected, has_registry) && self.views().any(reads_key_as_text);
+        is_ambiguous.then_some((RejectionReason::LostKeySchema, LOST_KEY_SCHEMA))
+    }
+
     /// A rejected message as the source would read it now. `None` for a row of a table that `where` leaves out.
     fn select_again(&self, rejected: &Rejected, has_registry: bool) -> Result<Option<Messages>> {
         let source = &self.stored.source;
-        // A retry replaces no rows with later event times, so they would undo this change.
-        if StoredError::parse(&rejected.error).has_too_many_rows {
-            return Ok(Some(unreadable(rejected, TOO_MANY_ROWS.to_owned())));
-        }
-        if may_lack_key_schema(rejected, has_registry) && self.views().any(reads_key_as_text) {
-            return Ok(Some(unreadable(rejected, LOST_KEY_SCHEMA.to_owned())));
+        if let Some((_, error)) = self.obstacle_to_retry(rejected, has_registry) {
+            return Ok(Some(unreadable(rejected, error.to_owned())));
         }
         // The conditions of a topic are part of its conversion.
         if matches!(source.origin, Origin::Topic { .. })
@@ -285,9 +296,10 @@ impl SourceWriter<'_> {
         let mut changes = Vec::new();
         let mut offsets = Offsets::new();
         for (at, one) in old.into_iter().enumerate() {
-            match errors.remove(&at).map(|error| next_error(&one, &error)) {
-                Some(error) if error == one.error => {}
-                Some(error) => changes.push(RejectedChange::Add(Rejected { error, ..one })),
+            let reason = self.obstacle_to_retry(&one, has_registry).map(|(reason, _)| reason);
+            match errors.remove(&at).map(|error| with_error(&one, &error, reason)) {
+                Some(again) if again.error == one.error => {}
+                Some(again) => changes.push(RejectedChange::Add(again)),
                 None => {
                     if let (Some((partition, offset)), Origin::Topic { .. }) = (
                         one.envelope
@@ -417,7 +429,7 @@ fn unreadable(rejected: &Rejected, error: String) -> Messages {
 
 /// Gives a tombstone the payload that stands for one, if it was rejected before its topic had `changes`.
 fn with_tombstone(mut message: Rejected, has_changes: bool) -> Rejected {
-    if has_changes && message.payload.is_none() && StoredError::parse(&message.error).is_of_tombstone {
+    if has_changes && message.payload.is_none() && message.code.reason == Some(RejectionReason::Tombstone) {
         message.payload = Some(Bytes::from_static(b"null"));
     }
     message

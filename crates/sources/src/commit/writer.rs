@@ -24,7 +24,7 @@ use lineate_types::{
 };
 
 use super::{file_rows::line_of, spool::Spool};
-use crate::messages::{Converted, Converter, Rejected, RejectedChange, rejected_rows};
+use crate::messages::{Converted, Converter, Rejected, RejectedChange, RejectionCode, rejected_rows};
 
 /// The most messages of a batch.
 const MESSAGES: usize = 16_384;
@@ -79,6 +79,8 @@ pub(crate) struct RejectedFile {
     pub rejected_at: TimestampUs,
     /// Why it is rejected.
     pub error: String,
+    /// What a retry must know about that.
+    pub code: RejectionCode,
 }
 
 impl RejectedFile {
@@ -196,7 +198,7 @@ impl<'a> SourceWriter<'a> {
         let (now, view) = (self.node.time().now(), &self.targets.rejected);
         let (erased, schema) = (self.erased_in(view).await?, ViewSchema::of(view));
         let change = |outcome: &FileOutcome| {
-            let RejectedFile { path, modified, rejected_at, error } = match outcome.clone() {
+            let RejectedFile { path, modified, rejected_at, error, code } = match outcome.clone() {
                 FileOutcome::Repaired(place) => return Ok(RejectedChange::Remove(place, now)),
                 FileOutcome::Rejected(file) => file,
             };
@@ -204,6 +206,7 @@ impl<'a> SourceWriter<'a> {
             let mut rejected = Rejected {
                 envelope: Envelope { place: path, time, ..Envelope::default() },
                 error,
+                code,
                 payload: None,
                 decoded: None,
                 rejected_at,

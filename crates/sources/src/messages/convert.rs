@@ -30,7 +30,7 @@ use lineate_types::{HasKind, Notice, NoticeCode, TimestampUs, ViewDefinition, li
 
 use self::changes::SentMessages;
 use super::{
-    FilterCounts, Rejected, RowChange,
+    FilterCounts, Rejected, RejectionCode, RejectionReason, RowChange,
     conditions::MessageConditions,
     connect_values::has_zone,
     envelopes::{EnvelopeColumns, framed_json},
@@ -513,7 +513,12 @@ fn with_created_times(
 fn rejection(messages: &Messages, at: usize, error: &Error, now: TimestampUs) -> Result<Rejected> {
     let envelope = messages.envelopes.get(at).cloned().unwrap_or_default();
     let error = without_place(error);
-    Rejected { envelope, error, payload: None, decoded: None, rejected_at: now }
+    // Only the messages of a topic have offsets.
+    let is_tombstone = envelope.offset.is_some()
+        && matches!(&messages.content, Content::Unreadable(all) if matches!(all.get(at), Some((_, None))));
+    let code =
+        RejectionCode { reason: is_tombstone.then_some(RejectionReason::Tombstone), has_plain_key: false };
+    Rejected { envelope, error, code, payload: None, decoded: None, rejected_at: now }
         .with_content(&messages.content, at)
 }
 

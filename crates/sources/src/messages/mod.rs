@@ -13,12 +13,14 @@ mod local_times;
 mod message_keys;
 mod placeholders;
 mod rejected;
+mod rejection_code;
 mod untyped_values;
 
 pub(crate) use change_reader::{ChangeKind, RowChange, has_keys_in_message_key, is_keyed_by_entity};
 pub(crate) use convert::{Converted, Converter};
 pub use local_times::{LOCAL_TIME, with_local_times};
 pub(crate) use rejected::{Rejected, RejectedChange, rejected_rows};
+pub(crate) use rejection_code::{RejectionCode, RejectionReason};
 
 /// What `where` and `deleted` have seen in some messages.
 #[derive(Debug, Clone, Default)]

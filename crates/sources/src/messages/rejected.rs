@@ -19,9 +19,10 @@ use lineate_node::{
 };
 use lineate_replica::PLACEHOLDER_MESSAGE;
 use lineate_segment::schema::ViewSchema;
+use lineate_state::catalog::sources::REJECTION_CODE;
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
-use super::{envelopes::framed_json, kept_envelopes};
+use super::{RejectionCode, envelopes::framed_json, kept_envelopes};
 
 /// The most bytes of an error or a place that are kept.
 const TEXT_BYTES: usize = 1_800;
@@ -33,6 +34,7 @@ const PAYLOAD_BYTES: usize = limits::ROW_BYTES - 8 * 1024;
 pub(crate) struct Rejected {
     pub(crate) envelope: Envelope,
     pub(crate) error: String,
+    pub(crate) code: RejectionCode,
     pub(crate) payload: Option<Bytes>,
     /// If the payload is the JSON of a decoded row: that row as an Arrow stream. JSON does not tell bytes from text.
     pub(crate) decoded: Option<Bytes>,
@@ -61,12 +63,13 @@ struct Row<'a> {
     key: Option<&'a [u8]>,
     time: Option<i64>,
     rejected_at: Option<i64>,
+    code: RejectionCode,
     is_deleted: bool,
 }
 
 impl Rejected {
-    /// The number of columns that [`Self::of_rows`] needs, from the first one on.
-    pub(crate) const COLUMNS: usize = 8;
+    /// The number of columns that [`Self::of_rows`] needs, from the first one on. In a view without codes, the last is another one.
+    pub(crate) const COLUMNS: usize = 9;
 
     /// The event time of its rows. It is that of the message, so that an erasure covers it as it would cover its row.
     pub(crate) fn sent_at(&self) -> TimestampUs {
@@ -89,8 +92,19 @@ impl Rejected {
                 .map(|times| times.as_primitive_opt::<TimestampMicrosecondType>());
             let texts = place.iter().zip(error).zip(payload).zip(key);
             let all = texts.zip(sent_at?.values().iter().zip(time?).zip(rejected_at?));
-            let all =
-                all.map(|((((place, error), (payload, decoded)), key), ((sent_at, time), rejected_at))| {
+            let codes = match rows.column_by_name(REJECTION_CODE) {
+                Some(codes) => {
+                    let codes = codes.as_string_opt::<i32>()?.iter();
+                    codes.map(|code| RejectionCode::decode(code.unwrap_or_default())).collect::<Vec<_>>()
+                }
+                None => error
+                    .iter()
+                    .map(|text| RejectionCode::from_stored_error(text.unwrap_or_default()))
+                    .collect(),
+            };
+            let all = all.zip(codes);
+            let all = all.map(
+                |(((((place, error), (payload, decoded)), key), ((sent_at, time), rejected_at)), code)| {
                     Self {
                         envelope: Envelope {
                             place: place.unwrap_or_default().to_owned(),
@@ -100,13 +114,15 @@ impl Rejected {
                             ..Envelope::default()
                         },
                         error: error.unwrap_or_default().to_owned(),
+                        code,
                         payload: payload
                             .map(|text| Bytes::copy_from_slice(text.as_bytes()))
                             .or_else(|| decoded.and_then(framed_json)),
                         decoded: payload.and(decoded).map(Bytes::copy_from_slice),
                         rejected_at: TimestampUs(rejected_at.unwrap_or(*sent_at)),
                     }
-                });
+                },
+            );
             Some(all.map(kept_envelopes::restored).collect())
         };
         read().ok_or_else(other_columns)
@@ -128,7 +144,8 @@ impl Rejected {
     }
 
     fn rows(&self, sent_at: TimestampUs) -> [Row<'_>; 2] {
-        let Self { envelope: Envelope { place, time, key, .. }, error, payload, decoded, rejected_at } = self;
+        let Self { envelope: Envelope { place, time, key, .. }, error, code, payload, decoded, rejected_at } =
+            self;
         let bare = || Row {
             place: shortened(place),
             sent_at: sent_at.0,
@@ -140,7 +157,7 @@ impl Rejected {
         let bytes = payload.iter().chain(key).map(Bytes::len).sum::<usize>();
         if bytes > PAYLOAD_BYTES {
             let error = format!("{} (its {bytes} bytes are too many to be kept here)", shortened(error));
-            return [bare(), Row { error: Some(error), ..bare() }];
+            return [bare(), Row { error: Some(error), code: *code, ..bare() }];
         }
         // Without its stream, a decoded row is kept where a retry does not take it.
         let is_whole = decoded.as_ref().is_none_or(|stream| bytes + stream.len() <= PAYLOAD_BYTES);
@@ -150,7 +167,7 @@ impl Rejected {
             .filter(|text| is_whole && !text.contains('\0'));
         let payload_bytes = payload.as_deref().filter(|_| text.is_none()).or(decoded.as_deref());
         let error = Some(shortened(error).to_owned());
-        [bare(), Row { error, payload: text, payload_bytes, key: key.as_deref(), ..bare() }]
+        [bare(), Row { error, code: *code, payload: text, payload_bytes, key: key.as_deref(), ..bare() }]
     }
 }
 
@@ -178,7 +195,7 @@ pub(crate) fn rejected_rows(view: &ViewDefinition, changes: &[RejectedChange]) -
     let times = |time: fn(&Row<'_>) -> Option<i64>| -> ArrayRef {
         Arc::new(rows.iter().map(time).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
     };
-    let columns: Vec<ArrayRef> = vec![
+    let mut columns: Vec<ArrayRef> = vec![
         Arc::new(StringArray::from_iter_values(rows.iter().map(|row| row.place))),
         times(|row| Some(row.sent_at)),
         Arc::new(rows.iter().map(|row| row.error.as_deref()).collect::<StringArray>()),
@@ -187,8 +204,11 @@ pub(crate) fn rejected_rows(view: &ViewDefinition, changes: &[RejectedChange]) -
         Arc::new(rows.iter().map(|row| row.key).collect::<BinaryArray>()),
         times(|row| row.time),
         times(|row| row.rejected_at),
-        Arc::new(BooleanArray::from(rows.iter().map(|row| row.is_deleted).collect::<Vec<_>>())),
     ];
+    if view.feature(REJECTION_CODE).is_some() {
+        columns.push(Arc::new(rows.iter().map(|row| row.code.encode()).collect::<StringArray>()));
+    }
+    columns.push(Arc::new(BooleanArray::from(rows.iter().map(|row| row.is_deleted).collect::<Vec<_>>())));
     RecordBatch::try_new(ViewSchema::of(view).arrow().clone(), columns).map_err(|_| other_columns())
 }
 

@@ -16,6 +16,8 @@ pub(super) const REJECTED: &str = "_rejected";
 pub(super) const ERROR: &str = "error";
 /// The name of that feature in the data. It tells the view from one that a user has made.
 pub(super) const FROM_SOURCE: &str = "lineate:source";
+/// The last feature of such a view, with what a retry must know. A view that was first defined below level 20 lacks it.
+pub const REJECTION_CODE: &str = "code";
 /// The name in `from` for the time that the source has for a row.
 pub const TIMESTAMP: &str = "__timestamp";
 /// The name in `from` for the key of a message.

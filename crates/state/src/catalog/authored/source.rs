@@ -9,7 +9,9 @@ use super::{
 };
 use crate::{
     Error,
-    catalog::sources::{self, Changes, ERROR, FROM_SOURCE, Known, MessageFormat, Origin, REJECTED},
+    catalog::sources::{
+        self, Changes, ERROR, FROM_SOURCE, Known, MessageFormat, Origin, REJECTED, REJECTION_CODE,
+    },
 };
 
 const SECOND: DurationUs = DurationUs(1_000_000);
@@ -214,7 +216,7 @@ impl View {
     ///
     /// # Errors
     /// Its name would be too long.
-    pub(in crate::catalog) fn of_rejected(&self) -> Result<(Entity, Self), Error> {
+    pub(in crate::catalog) fn of_rejected(&self, has_code: bool) -> Result<(Entity, Self), Error> {
         let name = |text: &str| Name::new(text).expect("invariant: lower-case letters and `_` are a name");
         let place = TypedName { name: name("place"), data_type: "string".to_owned(), description: None };
         let entity = Entity { name: name("rejected_message"), keys: vec![place], description: None };
@@ -226,6 +228,7 @@ impl View {
             ("message_time", "timestamp"),
             ("rejected_at", "timestamp"),
         ];
+        let others = others.into_iter().chain(has_code.then_some((REJECTION_CODE, "string")));
         let others = others.map(|(feature, data_type)| Feature::new(name(feature), data_type));
         let view_name = Name::new(format!("{}{REJECTED}", self.name))
             .map_err(|cause| Error::Invalid(format!("the view for its rejected messages: {cause}")))?;

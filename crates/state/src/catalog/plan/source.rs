@@ -8,11 +8,12 @@ use crate::{
     catalog::{
         authored,
         sources::{
-            Changes, ENVELOPE, Known, Origin, Source, TIMESTAMP, is_timed_by_source, name_in_data,
-            rejects_of, watch_name,
+            Changes, ENVELOPE, Known, Origin, REJECTION_CODE, Source, TIMESTAMP, is_timed_by_source,
+            name_in_data, rejects_of, watch_name,
         },
         watches::Watch,
     },
+    level::Level,
 };
 
 impl Planner<'_> {
@@ -146,7 +147,12 @@ impl Planner<'_> {
     }
 
     fn rejected_view(&mut self, of: &authored::View) -> Result<(), Error> {
-        let (entity, view) = of.of_rejected()?;
+        // A view that exists keeps its columns, so that applying the same file changes nothing.
+        let has_code = match self.catalog.rejected_versions(&self.project, &of.name).pop() {
+            Some(present) => present.feature(REJECTION_CODE).is_some(),
+            None => self.revising.level >= Level::V0_20,
+        };
+        let (entity, view) = of.of_rejected(has_code)?;
         let present = self.catalog.view_versions(&self.project, &view.name).pop();
         let keys = self.catalog.find_entity(&self.project, &entity.name).map(|present| {
             let keys =
