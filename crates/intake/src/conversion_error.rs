@@ -53,9 +53,12 @@ impl ConversionError {
     pub(crate) fn of_column(self, column: &str, rows: RowNumbers<'_>) -> Error {
         match self {
             Self::Type { path, why } => Error::ColumnType { column: format!("{column}{path}"), why },
-            Self::Value { index, path, why } => {
-                Error::Value { place: rows.place(index), column: format!("{column}{path}"), why }
-            }
+            Self::Value { index, path, why } => Error::Value {
+                place: rows.place(index),
+                line: rows.line(index),
+                column: format!("{column}{path}"),
+                why,
+            },
             Self::LimitExceeded { what, actual, limit } => Error::LimitExceeded { what, actual, limit },
         }
     }
@@ -86,6 +89,14 @@ pub(crate) enum RowNumbers<'a> {
 }
 
 impl RowNumbers<'_> {
+    /// The line of a row, if rows are numbered by line.
+    pub(crate) fn line(self, index: usize) -> Option<u64> {
+        match self {
+            Self::From(_) => None,
+            Self::Lines(lines) => lines.get(index).copied(),
+        }
+    }
+
     /// Formats a position as `row 3` or `line 3`, counted from 1.
     pub(crate) fn place(self, index: usize) -> String {
         match self {

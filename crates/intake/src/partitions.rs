@@ -78,6 +78,7 @@ impl Partition {
             None => builder.push_null(),
             Some(text) => builder.push_field(text, text.is_empty()).map_err(|error| Error::Value {
                 place: "its directory".to_owned(),
+                line: None,
                 column: options.column.to_owned(),
                 why: error.why,
             })?,

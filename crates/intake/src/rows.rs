@@ -441,7 +441,12 @@ impl Intake {
                 ),
                 _ => Phrase::default(),
             };
-            return Err(Error::NullValue { place: rows.place(at), column: column.name.clone(), hint });
+            return Err(Error::NullValue {
+                place: rows.place(at),
+                line: rows.line(at),
+                column: column.name.clone(),
+                hint,
+            });
         }
         self.complete_created_times(&mut columns);
         let options = RecordBatchOptions::new().with_row_count(Some(length));
@@ -481,7 +486,12 @@ impl Intake {
         for ((column, _), values) in stored.filter(|((_, field), _)| is_id(field.name())) {
             if let Some(row) = deleted.set_indices().find(|row| values.is_null(*row)) {
                 let why = "must not be null in a deletion, because it says which event is deleted".into();
-                return Err(Error::Value { place: rows.place(row), column: column.name.clone(), why });
+                return Err(Error::Value {
+                    place: rows.place(row),
+                    line: rows.line(row),
+                    column: column.name.clone(),
+                    why,
+                });
             }
         }
         Ok(())

@@ -78,6 +78,8 @@ pub enum Error {
     Value {
         /// The row or line, counted from 1.
         place: String,
+        /// The number of that line, if the place is one.
+        line: Option<u64>,
         /// The column, with the path inside it.
         column: String,
         /// The problem, and what is expected.
@@ -96,6 +98,8 @@ pub enum Error {
     NullValue {
         /// The row or line, counted from 1.
         place: String,
+        /// The number of that line, if the place is one.
+        line: Option<u64>,
         /// The column.
         column: String,
         /// How the sentence goes on, with its punctuation; or empty.

@@ -30,7 +30,9 @@ impl MissingTimes {
         time_column: String,
     ) -> impl Iterator<Item = Result<RecordBatch>> {
         std::iter::from_fn(move || match batches.next()? {
-            Err(Error::NullValue { place, column, hint }) if column == time_column && hint.is_empty() => {
+            Err(Error::NullValue { place, line, column, hint })
+                if column == time_column && hint.is_empty() =>
+            {
                 let bound = if read_to_end(&mut batches) { "" } else { "at least " };
                 let rows = match self.0.load(Ordering::Relaxed) {
                     1 => "1 row has".to_owned(),
@@ -39,7 +41,7 @@ impl MissingTimes {
                 let why = phrase!(
                     "must not be null; {bound}{rows} no event time; leave out such rows, as with `dropna(subset=\"{column}\")` in pandas"
                 );
-                Some(Err(Error::Value { place, column, why }))
+                Some(Err(Error::Value { place, line, column, why }))
             }
             other => Some(other),
         })

@@ -205,7 +205,12 @@ impl CsvRecords {
         let field =
             |at: Option<usize>| at.and_then(|at| record.fields().nth(at)).map_or("", |(text, _)| text);
         let (line, column) = (record.line, self.header.get(date).map_or("", String::as_str));
-        let refused = |why| Error::Value { place: format!("line {line}"), column: column.to_owned(), why };
+        let refused = |why| Error::Value {
+            place: format!("line {line}"),
+            line: Some(line),
+            column: column.to_owned(),
+            why,
+        };
         if self.layout.is_sheet {
             for (text, is_quoted) in [Some(date), time].into_iter().filter_map(|at| record.fields().nth(at?))
             {
@@ -362,6 +367,7 @@ impl CsvTable {
                 }
                 column.push_in_layout(text, quoted, &layout).map_err(|error| Error::Value {
                     place: format!("line {}", record.line),
+                    line: Some(record.line),
                     column: format!("{name}{}", error.path),
                     why: error.why,
                 })?;

@@ -51,11 +51,12 @@ pub(super) fn advised(error: Error, last_read: u64, file: &ForeignFile, dialect:
 
     // An error can pass here twice on its way out.
     let has_advice = error.actions().iter().any(|action| action.name() == Action::skip_footer(0).name());
-    let advice_at = |place: &str| footer_advice(file, dialect, place.strip_prefix("line ")?.parse().ok()?);
     let advice = match &error {
         _ if has_advice => None,
         // Values are checked a batch at a time, so the reader may be further on.
-        Error::Value { place, .. } | Error::NullValue { place, .. } => advice_at(place),
+        Error::Value { line, .. } | Error::NullValue { line, .. } => {
+            line.and_then(|line| footer_advice(file, dialect, line))
+        }
         Error::Format(_) | Error::Row { .. } | Error::UnfitRow { .. } => {
             footer_advice(file, dialect, last_read)
         }
@@ -63,14 +64,14 @@ pub(super) fn advised(error: Error, last_read: u64, file: &ForeignFile, dialect:
     };
     let Some(advice) = advice else { return error };
     match error {
-        Error::Value { place, column, why } => {
+        Error::Value { place, line, column, why } => {
             // The word for a total stands for no missing value.
             let why =
                 Phrase::with_actions(why.trim_end_matches(null_advice().as_str()), why.actions().to_vec());
-            Error::Value { place, column, why: Phrase::join([why, advice], "; ") }
+            Error::Value { place, line, column, why: Phrase::join([why, advice], "; ") }
         }
-        Error::NullValue { place, column, hint } => {
-            Error::NullValue { place, column, hint: Phrase::join([hint, advice], "; ") }
+        Error::NullValue { place, line, column, hint } => {
+            Error::NullValue { place, line, column, hint: Phrase::join([hint, advice], "; ") }
         }
         other => Error::Format(Phrase::join([other.phrase(), advice], "; ")),
     }

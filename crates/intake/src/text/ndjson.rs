@@ -118,6 +118,7 @@ impl NdjsonTable {
                 match raw {
                     Some(raw) => column.push_value(raw, json).map_err(|error| Error::Value {
                         place: place.to_string(),
+                        line: place.as_line(),
                         column: format!("{name}{}", error.path),
                         why: error.why,
                     })?,

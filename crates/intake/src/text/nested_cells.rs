@@ -40,6 +40,7 @@ impl NestedCells {
         let (text, is_quoted) = record.fields().nth(self.root).unwrap_or_default();
         self.push_cell(text, is_quoted, layout).map_err(|error| Error::Value {
             place: format!("line {}", record.line),
+            line: Some(record.line),
             column: format!("{}{}", self.values.options.column, error.path),
             why: error.why,
         })

@@ -79,6 +79,11 @@ impl Place {
     pub(crate) fn line(number: u64) -> Self {
         Self { number, is_line: true }
     }
+
+    /// Its number, if it is a line.
+    pub(crate) fn as_line(self) -> Option<u64> {
+        self.is_line.then_some(self.number)
+    }
 }
 
 impl fmt::Display for Place {
@@ -206,7 +211,12 @@ impl Joining {
         let found = found.and_then(|at| Some((names.get(at.date)?, *values.get(at.date)?, at.time)));
         let Some((name, date, time)) = found else { return Ok(object) };
         let time = time.and_then(|at| values.get(at).copied()).unwrap_or_default();
-        let refused = |why| Error::Value { place: object.place.to_string(), column: name.clone(), why };
+        let refused = |why| Error::Value {
+            place: object.place.to_string(),
+            line: object.place.as_line(),
+            column: name.clone(),
+            why,
+        };
         let [day, time] = [date, time].map(|json| string(json, "").unwrap_or(json.into()));
         let Some(both) = joined(&day, &time, dialect).map_err(refused)? else { return Ok(object) };
         if !std::mem::replace(is_noted, true) {
