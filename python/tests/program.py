@@ -80,7 +80,7 @@ class Run:
         assert self.stdout == "", f"{self.words}: {self.stdout}"
         document = json.loads(self.stderr)
         assert set(document) == {"error"}
-        assert set(document["error"]) == {"kind", "message", "details"}
+        assert set(document["error"]) - {"actions"} == {"kind", "message", "details"}
         assert document["error"]["kind"] in KINDS
         return document["error"]
 
