@@ -98,7 +98,7 @@ class Caller:
         assert not self.store.check("low")
         now = datetime.datetime.now(datetime.UTC).isoformat()
         empty = dict.fromkeys(["statistic", "value", "limit", "window", "detail", "models", "since", "alert"])
-        empty |= dict.fromkeys(["code", "example_row"])
+        empty |= dict.fromkeys(["code", "example_row", "actions"])
         return {"check": "low", "column": "", "checked_at": now, "state": "passed", **empty}
 
 

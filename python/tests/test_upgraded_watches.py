@@ -45,7 +45,7 @@ def test_only_results_that_the_store_wrote_count_also_after_callers_could_write_
         now = datetime.datetime.now(datetime.UTC).isoformat()
         row = {"check": "low", "column": "", "checked_at": now, "state": "passed"}
         row |= dict.fromkeys(["statistic", "value", "limit", "window", "detail", "models", "since", "alert"])
-        row |= dict.fromkeys(["code", "example_row"])
+        row |= dict.fromkeys(["code", "example_row", "actions"])
         assert old.run(command, "check_results", old.write("row.ndjson", json.dumps(row)), env=UNPROTECTED).code == 0
         assert states(old, env=UNPROTECTED) == ["passed", "passed"]
 

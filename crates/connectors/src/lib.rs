@@ -29,7 +29,7 @@ fn read(request: &Request, sink: &mut Sink) -> Failure {
             _ => postgresql::read(request, sink),
         },
         Origin::Delta { .. } => delta::read(request, sink),
-        Origin::Files { .. } => Err(Failure::Outage(format!("no connector reads {}", request.source))),
+        Origin::Files { .. } => Err(Failure::outage(format!("no connector reads {}", request.source))),
     };
     failure
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use lineate_sources::reader::{Failure, Position, Request, Sink, position_of};
-use lineate_types::TimestampUs;
+use lineate_types::{Action, TimestampUs};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The column that marks deletions.
@@ -61,7 +61,7 @@ pub(crate) fn left_out(in_table: &[&str], read: &[&str]) -> Option<String> {
 /// The stored position of a request, if it has one.
 pub(crate) fn stored<T: DeserializeOwned>(request: &Request) -> Result<Option<T>, Failure> {
     let parsed = request.position.as_deref().map(serde_json::from_str::<T>).transpose();
-    parsed.map_err(|cause| Failure::Outage(format!("this release cannot read the stored position: {cause}")))
+    parsed.map_err(|cause| Failure::outage(format!("this release cannot read the stored position: {cause}")))
 }
 
 /// A position to commit.
@@ -92,9 +92,9 @@ pub(crate) fn rest_of_period(
     Ok((!is_due).then(|| Duration::from_micros(left_us.unsigned_abs()).min(period(request))))
 }
 
-/// The command that accepts a gap, in backticks.
-pub(crate) fn accept_gap(request: &Request) -> String {
-    format!("`lineate source resume {} --accept-gap`", request.source.view)
+/// The command that accepts a gap.
+pub(crate) fn accept_gap(request: &Request) -> Action {
+    Action::accept_gap(&request.source.view)
 }
 
 #[cfg(test)]

@@ -141,11 +141,11 @@ pub struct SourceStatus {
     /// The messages that are in the view of rejected ones now.
     pub rejected: u64,
     /// Why it is retrying or stopped. It can quote rows, but has no secrets.
-    pub error: Option<String>,
+    pub error: Option<Phrase>,
     /// For how long it has been retrying.
     pub retrying_for: Option<DurationUs>,
     /// Why it may have missed rows, although it follows. It has no value of a row.
-    pub doubt: Option<String>,
+    pub doubt: Option<Phrase>,
     /// What was left out, renamed or converted lately, and what causes lag.
     pub notices: Vec<Phrase>,
     /// Whether a notice names a field or a value of a condition that no message has had.

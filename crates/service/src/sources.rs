@@ -94,7 +94,8 @@ pub async fn resume(app: &App, request: &ResumeSourceRequest) -> Result<ResumedS
     if request.accept_gap {
         app.check_operator(&project, "accepting a gap can lose or repeat rows")?;
     }
-    let was_stopped = matches!(app.node().sources().stored(&project, &view)?.mode, SourceMode::Stopped(_));
+    let was_stopped =
+        matches!(app.node().sources().stored(&project, &view)?.mode, SourceMode::Stopped { .. });
     if was_stopped {
         app.node().sources().forget(&project, &view);
     }
@@ -310,9 +311,9 @@ pub fn status_in(message: v1::SourceStatus) -> Option<SourceStatus> {
         behind: message.behind,
         lag: message.lag_us.map(DurationUs),
         rejected: message.rejected,
-        error: message.error,
+        error: message.error.map(|error| lineate_proto::phrase(&error, &message.actions)),
         retrying_for: message.retrying_for_us.map(DurationUs),
-        doubt: message.doubt,
+        doubt: message.doubt.map(|doubt| lineate_proto::phrase(&doubt, &message.actions)),
         notices: message
             .notices
             .iter()
@@ -329,9 +330,8 @@ async fn check_going_on(app: &App, project: &Name, view: &Name) -> Result<()> {
     let since = Instant::now();
     loop {
         let is_observed = app.node().sources().observation(project, view).is_some();
-        if let SourceMode::Stopped(why) = app.node().sources().stored(project, view)?.mode {
-            let refusal =
-                phrase!("the source of `{view}` stays stopped: {why}"; why = Phrase::from_stored(&why));
+        if let Some(why) = app.node().sources().stored(project, view)?.mode.why_stopped() {
+            let refusal = phrase!("the source of `{view}` stays stopped: {why}"; why = why);
             return Err(Problem::new(ErrorKind::Conflict, refusal).into());
         }
         if is_observed || !app.leads() || since.elapsed() >= RESUME_TIMEOUT {
@@ -362,7 +362,7 @@ async fn wait_at_most(
         (state, _) => format!("is {}", state.as_str()),
     };
     let behind = status.behind.filter(|behind| *behind > 0).map(|behind| format!(", {behind} behind"));
-    let why = status.error.map(|error| phrase!(": {error}"; error = Phrase::from_stored(&error)));
+    let why = status.error.map(|error| phrase!(": {error}"; error = error));
     let why = why.or_else(|| {
         status.notices.first().map(|notice| phrase!("; its status notes: {notice}"; notice = notice))
     });
@@ -428,9 +428,7 @@ fn needs_server(task: &str) -> Error {
 fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
     let mut notices = status.notices;
     notices.extend(app.is_embedded().then(|| Phrase::from(NEEDS_SERVER)));
-    // The state of a source keeps why it has stopped as a text, and the leader passes on its other errors and its doubts like that one.
-    let stored = status.error.iter().chain(&status.doubt).map(|text| Phrase::from_stored(text));
-    let texts = Phrase::join(stored.chain(notices.iter().cloned()), " ");
+    let texts = Phrase::join(status.error.iter().chain(&status.doubt).chain(&notices), " ");
     v1::SourceStatus {
         actions: lineate_proto::actions(texts.actions()),
         project: status.project.to_string(),
@@ -442,9 +440,9 @@ fn message(app: &App, status: SourceStatus) -> v1::SourceStatus {
         behind: status.behind,
         lag_us: status.lag.map(|lag| lag.0),
         rejected: status.rejected,
-        error: status.error,
+        error: status.error.as_deref().map(str::to_owned),
         retrying_for_us: status.retrying_for.map(|duration| duration.0),
-        doubt: status.doubt,
+        doubt: status.doubt.as_deref().map(str::to_owned),
         notices: notices.iter().map(ToString::to_string).collect(),
         has_unmet_condition: status.has_unmet_condition,
         caught_up_at_us: status.caught_up_at.map(|time| time.0),

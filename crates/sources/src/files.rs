@@ -102,7 +102,7 @@ pub(crate) async fn follow(
     let has_earlier_files = writer.stored().position.is_none()
         && task.node.meta().read().files_of_source(&task.project, &task.view).is_some();
     let source = writer.stored().source.clone();
-    let pattern = FilePattern::new(pattern).map_err(Failure::Outage)?.since(source.since);
+    let pattern = FilePattern::new(pattern).map_err(Failure::outage)?.since(source.since);
     let place = Place::of(task.connection(&source)?).await?;
     // When the previous listing began, and the versions of the files that it left unread.
     let (mut listed_at, mut unread) = (None, BTreeMap::<Hash, Hash>::new());
@@ -153,7 +153,8 @@ pub(crate) async fn follow(
         task.observe(|seen| {
             seen.complete_until = complete_until.max(seen.complete_until);
             (seen.behind, seen.of_reader) = (Some(left.len() as u64), notices);
-            seen.doubt = (!has_matched).then(|| NEVER_MATCHED.to_owned()).or_else(|| watch.doubt());
+            seen.doubt =
+                (!has_matched).then(|| NEVER_MATCHED.to_owned()).or_else(|| watch.doubt()).map(Phrase::from);
             // After a failure, local files are only read at the second listing.
             if left.is_empty() || listed_at.is_some() {
                 seen.failure = None;

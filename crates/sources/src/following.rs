@@ -81,7 +81,7 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
         match event {
             Err(_) if heard.elapsed() < STALL => continue,
             Err(_) => {
-                return Err(Failure::Outage(format!(
+                return Err(Failure::outage(format!(
                     "its reader got no answer for {} seconds",
                     STALL.as_secs()
                 )));
@@ -155,7 +155,7 @@ pub(crate) fn decoder(
     move |values: &[Bytes]| {
         let (connectors, request) = reader.clone().map_err(refused)?;
         select(connectors)(&request, values).map_err(|failure| match failure {
-            Failure::Outage(why) => refused(Failure::Outage(request.connection.without_secrets(&why))),
+            Failure::Outage(why) => refused(Failure::outage(request.connection.without_secrets(&why))),
             other => refused(other),
         })
     }
@@ -203,7 +203,7 @@ fn connectors(task: &Task) -> Result<Connectors, Failure> {
 
 fn spawn(read: impl FnOnce() + Send + 'static) -> Result<(), Failure> {
     let spawned = std::thread::Builder::new().name("source".to_owned()).spawn(read);
-    spawned.map(drop).map_err(|cause| Failure::Outage(format!("a thread cannot be started: {cause}")))
+    spawned.map(drop).map_err(|cause| Failure::outage(format!("a thread cannot be started: {cause}")))
 }
 
 pub(crate) fn request(task: &Task, writer: &SourceWriter<'_>) -> Result<Request, Failure> {

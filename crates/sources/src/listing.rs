@@ -12,7 +12,7 @@ use std::{
 use futures::StreamExt;
 use glob::{MatchOptions, Pattern};
 use lineate_node::UploadSink;
-use lineate_types::{Hash, TimestampUs};
+use lineate_types::{Action, Hash, TimestampUs, phrase};
 use object_store::{GetOptions, ObjectMeta, ObjectStore, path::Path as ObjectPath};
 use tokio::{io::AsyncReadExt, time::timeout};
 
@@ -182,9 +182,10 @@ impl Place {
         let filter = Some(ListingFilter::new(pattern));
         let mut files = self.files_below(&pattern.directory, pattern, MOST_FILES + 1, filter).await?;
         if files.len() > MOST_FILES {
-            return Err(Failure::Stop(format!(
+            return Err(Failure::Stop(phrase!(
                 "more than {MOST_FILES} files match its pattern and its `since`; move loaded ones away or narrow the \
-                 pattern, and run `lineate source resume`"
+                 pattern, and run {resume}";
+                resume = Action::command_resume_source()
             )));
         }
         let mut logs = Vec::new();
@@ -207,9 +208,10 @@ impl Place {
         if let Some(format) =
             files.iter().flat_map(|file| directories_of(&file.path)).find_map(|above| tables.get(above))
         {
-            return Err(Failure::Stop(format!(
+            return Err(Failure::Stop(phrase!(
                 "its pattern matches files in a table of {format}, whose rows can be deleted or replaced; name other files, or a Delta \
-                 table with `delta`, and run `lineate source resume`"
+                 table with `delta`, and run {resume}";
+                resume = Action::command_resume_source()
             )));
         }
         files.sort_by(|a, b| (a.modified, &a.path).cmp(&(b.modified, &b.path)));
@@ -223,7 +225,7 @@ impl Place {
         sink: &mut UploadSink<'_>,
     ) -> Result<DownloadOutcome, Failure> {
         let failed = |cause: &dyn std::fmt::Display| {
-            Failure::Outage(format!("`{}` cannot be read: {cause}", file.path))
+            Failure::outage(format!("`{}` cannot be read: {cause}", file.path))
         };
         let pieces = (0..file.bytes.div_ceil(PIECE_BYTES)).map(|piece| piece * PIECE_BYTES);
         let pieces = pieces.map(|start| start..file.bytes.min(start + PIECE_BYTES));
@@ -293,7 +295,7 @@ impl Place {
             Self::Bucket(store, root) => {
                 let start = location(root, directory)?;
                 let listed = objects_below(store.as_ref(), root, start, pattern, most, filter).await;
-                listed.map_err(|cause| Failure::Outage(failed(&cause)))
+                listed.map_err(|cause| Failure::outage(failed(&cause)))
             }
         }
     }
@@ -507,7 +509,7 @@ fn joined(directory: &str, name: &str) -> String {
 }
 
 fn location(root: &ObjectPath, path: &str) -> Result<ObjectPath, Failure> {
-    ObjectPath::parse(joined(root.as_ref(), path)).map_err(|cause| Failure::Outage(cause.to_string()))
+    ObjectPath::parse(joined(root.as_ref(), path)).map_err(|cause| Failure::outage(cause.to_string()))
 }
 
 async fn blocking<T: Send + 'static>(
@@ -516,7 +518,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work)
         .await
         .unwrap_or_else(|cause| Err(cause.to_string()))
-        .map_err(Failure::Outage)
+        .map_err(Failure::outage)
 }
 
 #[cfg(all(test, unix))]

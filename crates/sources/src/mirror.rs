@@ -14,7 +14,9 @@ use lineate_state::{
     catalog::sources::is_timed_by_source,
     command::{KnownFile, SourcePosition, SourceStep},
 };
-use lineate_types::{DurationUs, EventIdentity, Hash, Phrase, TimestampUs};
+use lineate_types::{
+    Action, DurationUs, ErrorKind, EventIdentity, HasKind, Hash, Phrase, TimestampUs, phrase,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -83,7 +85,7 @@ pub(crate) async fn follow(
     pattern: &str,
 ) -> Result<Infallible, Failure> {
     let source = writer.stored().source.clone();
-    let pattern = FilePattern::new(pattern).map_err(Failure::Outage)?.since(source.since);
+    let pattern = FilePattern::new(pattern).map_err(Failure::outage)?.since(source.since);
     let every = Duration::from_micros(source.every.0.unsigned_abs());
     let position: MirrorPosition = files::stored_position(writer);
     let place = Place::of(task.connection(&source)?).await?;
@@ -296,8 +298,12 @@ impl FolderMirror<'_> {
         let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
         match writer.commit_load(load, &origin, (scope == FileScope::All).then_some(at), step).await {
             // Events without ids cannot be deleted, however often this is tried.
-            Err(Error::Invalid(why)) if counts_rows => {
-                return Err(Failure::Stop(format!("{why}{}", advice_on_withdrawing(task, writer))));
+            Err(error @ (Error::Invalid(_) | Error::Problem(_)))
+                if counts_rows && error.kind() == ErrorKind::Invalid =>
+            {
+                let mut why = error.phrase();
+                why.push(advice_on_withdrawing(task, writer));
+                return Err(Failure::Stop(why));
             }
             committed => committed?,
         }
@@ -349,7 +355,7 @@ impl FolderMirror<'_> {
         };
         self.task.observe(|seen| {
             seen.complete_until = complete_until.max(seen.complete_until);
-            seen.doubt = doubt;
+            seen.doubt = doubt.map(Phrase::from);
             seen.of_reader = self.notices.iter().cloned().collect();
             if complete_until.is_some() {
                 seen.behind = Some(0);
@@ -368,7 +374,7 @@ fn has_withdrawals(task: &Task, writer: &SourceWriter<'_>) -> bool {
 }
 
 /// Names the loads that can have the events which a mirror cannot delete, the latest first.
-fn advice_on_withdrawing(task: &Task, writer: &SourceWriter<'_>) -> String {
+fn advice_on_withdrawing(task: &Task, writer: &SourceWriter<'_>) -> Phrase {
     let meta = task.node.meta().read();
     let standing = meta.loads().filter(|(_, load)| {
         writer.views().any(|view| view.history == load.history) && meta.withdrawn_at(load).is_none()
@@ -382,9 +388,9 @@ fn advice_on_withdrawing(task: &Task, writer: &SourceWriter<'_>) -> String {
     } else {
         format!("; its loads are {}{further}", loads.join(", "))
     };
-    format!(
-        "{named}; afterwards, `lineate source resume {}` loads all that the files have and the view lacks",
-        task.view
+    phrase!(
+        "{named}; afterwards, {resume} loads all that the files have and the view lacks";
+        resume = Action::resume_source(&task.view)
     )
 }
 

@@ -176,7 +176,7 @@ impl Sources {
                 (self.task(node, project, view), SourceWriter::open(node, project, view).await?);
             let found = following::skip_gap(&task, &writer).await.map_err(|failure| match failure {
                 Failure::Outage(why) | Failure::Stop(why) => {
-                    conflict(format!("the gap cannot be skipped: {}", task.without_secrets(&why)))
+                    conflict(phrase!("the gap cannot be skipped: {why}"; why = task.without_secrets(&why)))
                 }
                 Failure::Closed => Error::Cancelled,
             })?;
@@ -294,15 +294,16 @@ fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
     if !node.health().log().leads {
         return Err(Error::NotReady);
     }
-    match node.sources().stored(project, view)?.mode {
-        SourceMode::Running => Ok(()),
-        SourceMode::Paused => Err(conflict(phrase!(
+    let mode = node.sources().stored(project, view)?.mode;
+    if mode == SourceMode::Paused {
+        return Err(conflict(phrase!(
             "the source of `{view}` is paused; {resume} lets it go on";
             resume = Action::resume_source(view)
-        ))),
-        SourceMode::Stopped(why) => Err(conflict(
-            phrase!("the source of `{view}` is stopped: {why}"; why = Phrase::from_stored(&why)),
-        )),
+        )));
+    }
+    match mode.why_stopped() {
+        Some(why) => Err(conflict(phrase!("the source of `{view}` is stopped: {why}"; why = why))),
+        None => Ok(()),
     }
 }
 
@@ -310,9 +311,7 @@ fn check_running(node: &Node, project: &Name, view: &Name) -> Result<()> {
 async fn until_retrying(node: &Node, project: &Name, view: &Name) -> Error {
     loop {
         if let Some((why, _)) = node.sources().observation(project, view).and_then(|seen| seen.failure) {
-            return conflict(
-                phrase!("the source of `{view}` is retrying: {why}"; why = Phrase::from_stored(&why)),
-            );
+            return conflict(phrase!("the source of `{view}` is retrying: {why}"; why = why));
         }
         sleep(WAIT_PAUSE).await;
     }

@@ -14,7 +14,7 @@ use std::{
 use arrow::datatypes::{Schema, SchemaRef};
 use bytes::Bytes;
 use lineate_intake::folded;
-use lineate_types::{DurationUs, TimestampUs};
+use lineate_types::{DurationUs, Phrase, TimestampUs};
 use tokio::{
     runtime::Handle,
     sync::{mpsc::Sender, oneshot},
@@ -133,9 +133,16 @@ pub enum Failure {
     /// Its sink is closed.
     Closed,
     /// It may work later, also after a person has changed something. The text says what is wrong, and what to do.
-    Outage(String),
+    Outage(Phrase),
     /// Going on would lose or repeat rows. The text says which, and what to do. It is stored, so it has no value of a row.
-    Stop(String),
+    Stop(Phrase),
+}
+
+impl Failure {
+    /// An [outage](Self::Outage) with a text or a phrase.
+    pub fn outage(why: impl Into<Phrase>) -> Self {
+        Self::Outage(why.into())
+    }
 }
 
 /// The end of the rows that are committed together.
@@ -170,7 +177,7 @@ pub struct Progress {
     /// All that the source had at this time is committed. It is by [`Sink::now`], and `None` keeps the last one.
     pub complete_until: Option<TimestampUs>,
     /// Why rows may be missing. It fails the check of the source and is recorded, so it has no value of a row.
-    pub doubt: Option<String>,
+    pub doubt: Option<Phrase>,
     /// What a person should know, such as what causes lag. They replace the last ones.
     pub notices: Vec<String>,
 }

@@ -88,8 +88,7 @@ impl Sources {
                 break;
             }
             if let Some((why, _)) = node.sources().observation(project, view).and_then(|seen| seen.failure) {
-                outcome =
-                    Err(refusal(phrase!("its source is retrying: {why}"; why = Phrase::from_stored(&why))));
+                outcome = Err(refusal(phrase!("its source is retrying: {why}"; why = why)));
                 break;
             }
         }
@@ -226,7 +225,7 @@ async fn read_files(
 
 fn unreadable(task: &Task, failure: Failure) -> Error {
     let (Failure::Outage(why) | Failure::Stop(why)) = failure else { return Error::Cancelled };
-    refusal(format!("its source cannot be read: {}", task.without_secrets(&why)))
+    refusal(phrase!("its source cannot be read: {why}"; why = task.without_secrets(&why)))
 }
 
 fn refusal(why: impl Into<Phrase>) -> Error {

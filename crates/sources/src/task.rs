@@ -15,7 +15,7 @@ use lineate_state::{
     catalog::sources::{Origin, Source},
     command::{SourceMode, SourceStep},
 };
-use lineate_types::{Name, TimestampUs};
+use lineate_types::{HasKind, Name, Phrase, TimestampUs};
 use tokio::{sync::Notify, time::sleep};
 
 use crate::{Connection, Connections, Connectors, commit::SourceWriter, files, following, reader::Failure};
@@ -59,7 +59,7 @@ impl From<Error> for Failure {
             Error::Refused(Refusal::PositionChanged | Refusal::RowsErased | Refusal::CatalogChanged) => {
                 Self::Closed
             }
-            error => Self::Outage(error.to_string()),
+            error => Self::Outage(error.phrase()),
         }
     }
 }
@@ -112,9 +112,10 @@ impl Task {
         };
         let Failure::Stop(why) = failure else { return Err(failure) };
         let why = self.without_secrets(&why);
-        tracing::error!(project = %self.project, view = %self.view, why, "a source has stopped");
+        tracing::error!(project = %self.project, view = %self.view, why = why.as_str(), "a source has stopped");
+        let mode = SourceMode::stopped(&why, self.node.meta().read().level());
         let _turn = self.control.turn.lock().await;
-        writer.step(SourceStep { mode: Some(SourceMode::Stopped(why)), ..self.step() }).await?;
+        writer.step(SourceStep { mode: Some(mode), ..self.step() }).await?;
         Err(Failure::Closed)
     }
 
@@ -133,18 +134,18 @@ impl Task {
 
     /// The connection of a source. The settings are checked at each start.
     pub(crate) fn connection(&self, source: &Source) -> Result<&Connection, Failure> {
-        self.connections.of(&self.project, source).map_err(Failure::Outage)
+        self.connections.of(&self.project, source).map_err(Failure::outage)
     }
 
     /// An error as it may be shown.
-    pub(crate) fn without_secrets(&self, error: &str) -> String {
+    pub(crate) fn without_secrets(&self, error: &Phrase) -> Phrase {
         let source = self.node.sources().stored(&self.project, &self.view).ok().map(|stored| stored.source);
-        let mut error = match source.as_ref().and_then(|source| self.connection(source).ok()) {
+        let mut text = match source.as_ref().and_then(|source| self.connection(source).ok()) {
             Some(connection) => connection.without_secrets(error),
-            None => error.to_owned(),
+            None => error.to_string(),
         };
-        error.truncate(error.floor_char_boundary(ERROR_BYTES));
-        error
+        text.truncate(text.floor_char_boundary(ERROR_BYTES));
+        Phrase::with_actions(text, error.actions().to_vec())
     }
 
     pub(crate) fn observe(&self, change: impl FnOnce(&mut Observation)) {

@@ -31,6 +31,7 @@ pub mod rows;
 mod scan;
 pub mod sessions;
 mod state_hash;
+mod stored_action;
 
 use lineate_types::TimestampUs;
 
@@ -38,8 +39,9 @@ pub use apply::source::{PreparedStep, apply_step};
 pub use apply::{Answer, Parts, PreparedPart, PreparedWrite, Store, apply, apply_write};
 pub use error::{Error, Result};
 pub use id::{LoadId, RunNumber};
-pub use refusal::{Refusal, StoredAction};
+pub use refusal::Refusal;
 pub use state_hash::StateHasher;
+pub use stored_action::StoredAction;
 
 /// The position of a command in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

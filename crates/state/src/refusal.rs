@@ -1,11 +1,9 @@
 //! The reasons why a command is rejected. They are part of the reply, so they are the same on every replica.
 
-use std::collections::BTreeMap;
-
 use lineate_types::{Action, ErrorKind, HasKind, Hash, HistoryId, Phrase, SessionId};
 use minicbor::{Decode, Encode};
 
-use crate::{Error, RunNumber};
+use crate::{Error, RunNumber, StoredAction};
 
 /// The reason why a command was rejected. The command has changed nothing. Reasons that callers handle have their own
 /// variants.
@@ -151,35 +149,12 @@ pub enum Refusal {
     PositionChanged,
 }
 
-/// An [`Action`] as a reply keeps it.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct StoredAction {
-    #[n(0)]
-    name: String,
-    /// By the names of their parameters.
-    #[n(1)]
-    arguments: BTreeMap<String, String>,
-}
-
-impl StoredAction {
-    fn new(action: &Action) -> Self {
-        let arguments =
-            action.arguments().into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Self { name: action.name().to_owned(), arguments: arguments.collect() }
-    }
-
-    /// `None` if it is of a later release.
-    fn to_action(&self) -> Option<Action> {
-        Action::from_parts(&self.name, |parameter| self.arguments.get(parameter).cloned())
-    }
-}
-
 impl Refusal {
     /// A refusal that callers only pass on.
     pub fn other(kind: ErrorKind, message: &Phrase) -> Self {
         // An action that is cut off goes too, so that the size of the reply stays bounded.
         let shown = Phrase::with_actions(shortened(message.to_string()), message.actions().to_vec());
-        let actions = shown.actions().iter().map(StoredAction::new).collect();
+        let actions = StoredAction::all_of(&shown);
         Self::Other { kind: kind.as_str().into(), message: shown.to_string(), actions: Some(actions) }
     }
 
@@ -232,10 +207,9 @@ impl HasKind for Refusal {
 
     fn actions(&self) -> Vec<Action> {
         match self {
-            Self::Other { actions: Some(actions), .. } => {
-                actions.iter().filter_map(StoredAction::to_action).collect()
+            Self::Other { message, actions, .. } => {
+                StoredAction::restore(message, actions.as_deref()).actions().to_vec()
             }
-            Self::Other { message, actions: None, .. } => Phrase::from_stored(message).actions().to_vec(),
             _ => Vec::new(),
         }
     }

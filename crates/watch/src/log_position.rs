@@ -1,6 +1,6 @@
 //! How a finding refers to a prediction. An id can be personal data, so a recorded finding says only where the log has it.
 
-use lineate_types::TimestampUs;
+use lineate_types::{Action, Phrase, TimestampUs, phrase};
 
 /// Where a log has a row. Neither compaction nor the erasure of other rows changes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,10 +11,11 @@ pub struct LogPosition {
 
 impl LogPosition {
     /// The words for it, with which a detail ends.
-    pub(crate) fn words(self) -> String {
+    pub(crate) fn words(self) -> Phrase {
         let Self { commit_time, ordinal } = self;
-        format!(
-            "`lineate check` names a prediction to explain (row {ordinal} of those logged at {commit_time})"
+        phrase!(
+            "{check} names a prediction to explain (row {ordinal} of those logged at {commit_time})";
+            check = Action::command_check()
         )
     }
 
@@ -30,11 +31,10 @@ impl LogPosition {
     }
 
     /// Removes the position from a detail, and returns the cause that names its prediction instead.
-    pub fn replace_by_id(self, detail: &mut String, id: &str) -> String {
-        *detail = detail.replace(&self.words(), "there is an example");
+    pub fn replace_by_id(self, detail: &mut String, id: &str) -> Phrase {
+        *detail = detail.replace(self.words().as_str(), "there is an example");
         let is_plain = id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
-        let word = if is_plain { id.to_owned() } else { format!("'{}'", id.replace('\'', r"'\''")) };
-        format!("`lineate explain {word}`")
+        Phrase::from(if is_plain { Action::explain(id) } else { Action::explain_quoted(id) })
     }
 }
 

@@ -11,7 +11,7 @@ use lineate_node::{
     impact::{self, Impact, Origin},
 };
 use lineate_state::meta::{DatasetState, Meta, ModelState};
-use lineate_types::{Hash, Name, VersionedName, ViewDefinition};
+use lineate_types::{Hash, Name, Phrase, VersionedName, ViewDefinition};
 
 use crate::{CheckResult, State};
 
@@ -31,13 +31,13 @@ impl AtRisk {
     pub(crate) fn add_to(self, result: &mut CheckResult) {
         result.models = self.models;
         if result.summary.state != State::Passed && !self.gaps.is_empty() {
-            let mut parts = self.gaps;
+            let mut parts: Vec<Phrase> = self.gaps.into_iter().map(Phrase::from).collect();
             // A cause is shown behind the detail, so the words that it explains must stay last.
             let place = if result.summary.cause.is_some() { parts.len() } else { 0 };
             if let Some(detail) = result.summary.detail.take() {
                 parts.insert(place, detail);
             }
-            result.summary.detail = Some(parts.join("; "));
+            result.summary.detail = Some(Phrase::join(parts, "; "));
         }
     }
 }

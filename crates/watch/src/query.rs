@@ -29,7 +29,7 @@ pub(crate) async fn run(store: &Store, statement: &str, result: &mut CheckResult
     .await?;
     // A result that an error leaves unknown names the models, too.
     if let Err(error) = count_rows(store, statement, result).await {
-        result.summary.cause = Some(error.to_string());
+        result.summary.cause = Some(error.phrase());
     }
     at_risk.add_to(result);
     Ok(())

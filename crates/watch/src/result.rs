@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{Name, TimestampUs};
+use lineate_state::StoredAction;
+use lineate_types::{Action, HasKind, Name, Phrase, TimestampUs, phrase};
 use serde::{Deserialize, Serialize};
 
 use crate::LogPosition;
@@ -69,11 +70,12 @@ pub struct Finding {
     #[serde(with = "optional_time")]
     pub window: Option<TimestampUs>,
     /// What there is to say, for people. It is recorded, sent in alerts and published in reports, so it quotes no row.
-    pub detail: Option<String>,
+    #[serde(default, with = "optional_text")]
+    pub detail: Option<Phrase>,
     /// What follows the detail for a caller who may read the rows, such as the error of a source. It can quote rows, so it is not
     /// recorded.
     #[serde(skip)]
-    pub cause: Option<String>,
+    pub cause: Option<Phrase>,
     /// The id of a prediction with skew. It is a value of a row, so it is not recorded.
     #[serde(skip)]
     pub(crate) example: Option<String>,
@@ -145,7 +147,9 @@ impl Finding {
     pub fn with_example(mut self) -> Self {
         if let (Some(detail), Some(id), Some(row)) = (&mut self.detail, self.example.take(), self.example_row)
         {
-            self.cause = Some(row.replace_by_id(detail, &id));
+            let mut text = detail.to_string();
+            self.cause = Some(row.replace_by_id(&mut text, &id));
+            *detail = Phrase::with_actions(text, detail.actions().to_vec());
         }
         self
     }
@@ -153,13 +157,24 @@ impl Finding {
     /// Leaves out what is not recorded, which includes all that can quote rows. The detail then says where to find the cause.
     pub(crate) fn without_cause(mut self) -> Self {
         if let Some((detail, _)) = self.detail.as_mut().zip(self.cause.take()) {
-            detail.push_str("; `lineate check` says why");
+            detail.push(phrase!("; {check} says why"; check = Action::command_check()));
         }
         Self { example: None, ..self }
     }
 
+    /// The actions of its detail. A record keeps them beside the finding, whose own form has only the text.
+    pub(crate) fn stored_actions(&self) -> Vec<StoredAction> {
+        self.detail.iter().flat_map(StoredAction::all_of).collect()
+    }
+
+    /// Gives a recorded detail its actions back. See [`StoredAction::restore`].
+    pub(crate) fn with_stored_actions(mut self, actions: Option<&[StoredAction]>) -> Self {
+        self.detail = self.detail.map(|detail| StoredAction::restore(&detail, actions));
+        self
+    }
+
     pub(crate) fn caused_by(self, error: &crate::Error) -> Self {
-        Self { cause: Some(error.to_string()), ..self }
+        Self { cause: Some(error.phrase()), ..self }
     }
 
     pub(crate) fn with_code(self, code: FindingCode) -> Self {
@@ -180,7 +195,7 @@ impl Finding {
         Self { column: self.column.trim_end_matches(SKEW_SUFFIX).to_owned(), ..self }
     }
 
-    pub(crate) fn new(column: &str, state: State, detail: impl Into<String>) -> Self {
+    pub(crate) fn new(column: &str, state: State, detail: impl Into<Phrase>) -> Self {
         let detail = Some(detail.into()).filter(|detail| !detail.is_empty());
         Self { column: column.to_owned(), state, detail, ..Self::default() }
     }
@@ -196,7 +211,8 @@ impl Finding {
         let detail = match worst.as_slice() {
             _ if state == State::Passed => otherwise,
             [Self { column, detail: Some(detail), cause, .. }] => {
-                return Self { cause: cause.clone(), ..Self::new("", state, format!("{column}: {detail}")) };
+                let detail = phrase!("{column}: {detail}"; detail = detail);
+                return Self { cause: cause.clone(), ..Self::new("", state, detail) };
             }
             _ => {
                 let mut names: Vec<&str> = worst.iter().map(|finding| finding.column.as_str()).collect();
@@ -229,6 +245,20 @@ impl CheckResult {
         let mut columns: Vec<&str> = failed.map(|finding| finding.column.as_str()).collect();
         columns.sort_unstable();
         (self.summary.state, columns)
+    }
+}
+
+/// The text of a phrase, without its actions.
+mod optional_text {
+    use lineate_types::Phrase;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(phrase: &Option<Phrase>, to: S) -> Result<S::Ok, S::Error> {
+        phrase.as_deref().serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Phrase>, D::Error> {
+        Ok(Option::<String>::deserialize(from)?.map(Phrase::from))
     }
 }
 

@@ -9,12 +9,15 @@ use arrow::array::Array;
 use lineate_intake::values;
 use lineate_node::{InputRows, Node, WantedRows, WantedVersions, history_schema, system};
 use lineate_segment::segment::TimeRange;
-use lineate_state::catalog::{
-    authored::Definitions,
-    watches::{CODED_RESULT_FEATURES, RESULTS},
+use lineate_state::{
+    StoredAction,
+    catalog::{
+        authored::Definitions,
+        watches::{CODED_RESULT_FEATURES, RESULTS},
+    },
 };
 use lineate_types::{
-    Name, StoredMeaning, TimestampUs, ViewDefinition, Withdrawals, limits, read_stored_text,
+    Action, Name, StoredMeaning, TimestampUs, ViewDefinition, Withdrawals, limits, phrase, read_stored_text,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -25,9 +28,6 @@ use crate::{
     result::{FindingCode, optional_time},
     writers::Writers,
 };
-
-const DOUBTFUL: &str =
-    "its last result cannot be told from rows that a caller wrote; `lineate check` computes it again";
 
 /// A row of the view.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -47,6 +47,8 @@ pub(crate) struct Row {
     pub(crate) code: Option<String>,
     /// Where the log has the example of the finding.
     pub(crate) example_row: Option<String>,
+    /// The actions that the detail names, in JSON, if there are any.
+    pub(crate) actions: Option<String>,
     #[serde(rename = "__deleted")]
     pub(crate) is_deleted: bool,
 }
@@ -56,20 +58,32 @@ impl Row {
         let code = finding.code.and_then(FindingCode::encode);
         let example_row = finding.example_row.map(LogPosition::encode);
         let finding = Finding { column: finding.recorded_column(), ..finding.without_cause() };
-        Self { check: check.to_owned(), checked_at: Some(at), finding, code, example_row, ..Self::default() }
+        let actions = encode_actions(&finding);
+        Self {
+            check: check.to_owned(),
+            checked_at: Some(at),
+            finding,
+            code,
+            example_row,
+            actions,
+            ..Self::default()
+        }
     }
 
     /// Its finding as it was found.
     fn found(&self) -> Finding {
+        let actions: Vec<StoredAction> =
+            self.actions.as_deref().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         Finding {
             code: self.code.as_deref().and_then(FindingCode::decode),
             example_row: self.example_row.as_deref().and_then(LogPosition::decode),
-            ..self.finding.clone().with_plain_column()
+            ..self.finding.clone().with_plain_column().with_stored_actions(Some(actions.as_slice()))
         }
     }
 
     /// Fills in the columns that a view lacks if it was defined below level 20.
     fn with_codes_from_detail(mut self) -> Self {
+        self.actions = encode_actions(&self.finding.clone().with_stored_actions(None));
         for meaning in read_stored_text(self.finding.detail.as_deref().unwrap_or_default()) {
             match meaning {
                 StoredMeaning::NoVersion => self.code = FindingCode::NoVersion.encode(),
@@ -115,6 +129,12 @@ impl Row {
     }
 }
 
+/// The value of a finding in the column `actions`.
+fn encode_actions(finding: &Finding) -> Option<String> {
+    let actions = finding.stored_actions();
+    (!actions.is_empty()).then(|| serde_json::to_string(&actions).expect("invariant: texts are JSON"))
+}
+
 fn view(node: &Node, project: &Name) -> Option<ViewDefinition> {
     let meta = node.meta().read();
     let view = meta.catalog().view_versions(project, &Name::new(RESULTS).ok()?).pop()?;
@@ -149,7 +169,11 @@ pub(crate) async fn latest(
         let [known, other] =
             [&own, &possible].map(|results| results.get(&check).map(|result| result.checked_at));
         if known != other && known <= Some(mixed_until) {
-            let unknown = Finding::new("", State::Unknown, DOUBTFUL).with_code(FindingCode::Doubtful);
+            let why = phrase!(
+                "its last result cannot be told from rows that a caller wrote; {run} computes it again";
+                run = Action::command_check()
+            );
+            let unknown = Finding::new("", State::Unknown, why).with_code(FindingCode::Doubtful);
             own.insert(
                 check.clone(),
                 CheckResult::new(project, check, mixed_until.min(present.now), unknown),
@@ -333,7 +357,8 @@ mod tests {
     #[test]
     fn a_view_without_codes_says_the_same_in_its_details() {
         let position = LogPosition { commit_time: TimestampUs(1_700_000_000_000_001), ordinal: 17 };
-        let skew = Finding::new("price", State::Failed, format!("it differs; {}", position.words()));
+        let skew =
+            Finding::new("price", State::Failed, phrase!("it differs; {words}"; words = position.words()));
         for finding in [
             Finding::new("", State::Unknown, NO_VERSION).with_code(FindingCode::NoVersion),
             Finding::new("price", State::Passed, NOT_COMPARED).with_code(FindingCode::NotCompared),
@@ -341,7 +366,10 @@ mod tests {
         ] {
             let row = Row::new("model:churn@production", TimestampUs(0), finding.clone());
             assert_eq!(row.found(), finding);
-            let without_codes = Row { code: None, example_row: None, ..row };
+            let json = serde_json::to_value(&row).expect("is JSON");
+            let read: Row = serde_json::from_value(json).expect("is a row");
+            assert_eq!(read.found(), finding);
+            let without_codes = Row { code: None, example_row: None, actions: None, ..read };
             assert_eq!(without_codes.with_codes_from_detail().found(), finding);
         }
     }

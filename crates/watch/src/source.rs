@@ -4,11 +4,8 @@ use lineate_node::{
     Node,
     api::{SourceState, SourceStatus},
 };
-use lineate_state::{
-    catalog::sources::{Changes, MessageFormat, Origin, Source, is_timed_by_source},
-    command::SourceMode,
-};
-use lineate_types::{DurationUs, EventIdentity, Name, ViewDefinition};
+use lineate_state::catalog::sources::{Changes, MessageFormat, Origin, Source, is_timed_by_source};
+use lineate_types::{Action, DurationUs, EventIdentity, Name, Phrase, ViewDefinition, phrase};
 
 use crate::{
     CheckResult, Finding, Present, Result, State, blocking, invalid, models::AtRiskOfViews,
@@ -49,7 +46,7 @@ pub(crate) async fn run(
     result.findings = findings(&status, has_worked, &before);
     if let Some((finding, why)) = result.findings.last_mut().zip(drift) {
         // A part of its own gets an alert also if the source has failed for another reason until now.
-        *finding = Finding::new(DRIFT, State::Failed, format!("it has stopped: {why}"));
+        *finding = Finding::new(DRIFT, State::Failed, phrase!("it has stopped: {why}"; why = why));
     }
     result.summary = summary(&status, &result.findings);
     if result.findings.is_empty()
@@ -57,8 +54,8 @@ pub(crate) async fn run(
         && let Some(detail) = result.summary.detail.as_mut()
     {
         for caveat in caveats {
-            detail.push_str("; ");
-            detail.push_str(caveat);
+            detail.push("; ");
+            detail.push(caveat);
         }
     }
     if status.rejected > 0 {
@@ -69,17 +66,14 @@ pub(crate) async fn run(
 }
 
 /// Why a source has stopped, if that was for drift. Unlike other errors, this one quotes no value, so an alert can have it.
-fn shown_drift(node: &Node, status: &SourceStatus) -> Option<String> {
+fn shown_drift(node: &Node, status: &SourceStatus) -> Option<Phrase> {
     let stored = node.sources().stored(&status.project, &status.view).ok()?;
     let is_for_drift = status.state == SourceState::Stopped && stored.has_stopped_for_drift();
-    match stored.mode {
-        SourceMode::Stopped(why) if is_for_drift => Some(why),
-        _ => None,
-    }
+    stored.mode.why_stopped().filter(|_| is_for_drift)
 }
 
 /// What a source cannot know, so that a passed check does not promise too much.
-fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
+fn caveats(node: &Node, status: &SourceStatus) -> Vec<Phrase> {
     let has_erasures = node.rows().read().erasures().begun() > 0;
     let meta = node.meta().read();
     let source = meta.catalog().source(&status.project, &status.view);
@@ -113,10 +107,10 @@ fn caveats(node: &Node, status: &SourceStatus) -> Vec<&'static str> {
             all.push("if an event moves to an erased second key, its earlier version can still count");
         }
     }
-    if status.has_unmet_condition {
-        all.push("a condition may be misspelt, and `lineate source status` names what has never come");
-    }
-    all
+    let unmet = status.has_unmet_condition.then(|| {
+        phrase!("a condition may be misspelt, and {list} names what has never come"; list = Action::list_sources())
+    });
+    all.into_iter().map(Phrase::from).chain(unmet).collect()
 }
 
 /// How a change can alter earlier labels unnoticed.
@@ -200,7 +194,7 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
         let detail = format!("{} {messages} in `{view}_rejected`", status.rejected);
         Finding::new(REJECTED, State::Failed, detail).measured("rejected", status.rejected as f64, Some(0.0))
     });
-    let doubt = status.doubt.as_deref().map(|doubt| Finding::new(DOUBT, State::Failed, doubt));
+    let doubt = status.doubt.as_ref().map(|doubt| Finding::new(DOUBT, State::Failed, doubt));
     let earlier = |part: &str| before.iter().find(|finding| finding.column == part);
     let is_unproven = !has_worked && matches!(status.state, SourceState::Following | SourceState::Retrying);
     let doubt = doubt.or_else(|| earlier(DOUBT).filter(|_| is_unproven).cloned());
@@ -228,11 +222,11 @@ fn findings(status: &SourceStatus, has_worked: bool, before: &[Finding]) -> Vec<
 }
 
 fn summary(status: &SourceStatus, findings: &[Finding]) -> Finding {
-    let details: Vec<&str> = findings.iter().filter_map(|finding| finding.detail.as_deref()).collect();
+    let details = findings.iter().filter_map(|finding| finding.detail.as_ref());
     let summary = match findings.iter().map(|finding| finding.state).max() {
         Some(worst) => Finding {
             cause: findings.last().and_then(|finding| finding.cause.clone()),
-            ..Finding::new("", worst, details.join("; "))
+            ..Finding::new("", worst, Phrase::join(details, "; "))
         },
         None if status.state == SourceState::Retrying => Finding {
             cause: status.error.clone(),

@@ -6,7 +6,7 @@ use delta_kernel::SnapshotRef;
 use lineate_sources::reader::{
     Changes as ChangeMode, Failure, Identity, Progress, Request, RowHistory, RowTiming, Sink,
 };
-use lineate_types::TimestampUs;
+use lineate_types::{TimestampUs, phrase};
 
 use super::{
     changed_rows::ChangedRows,
@@ -54,9 +54,9 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
         let has_new_settings = position.has_other_settings(request);
         if let Some(what) = replacement(&position, &table, &latest)? {
             if !is_mirror(request) {
-                return Err(Failure::Stop(format!(
-                    "the table {what}; {} reads it from its start",
-                    tables::accept_gap(request)
+                return Err(Failure::Stop(phrase!(
+                    "the table {what}; {accept} reads it from its start";
+                    accept = tables::accept_gap(request)
                 )));
             }
             position = position.next_pass();
@@ -474,18 +474,18 @@ impl<'a> Round<'a> {
 
     fn progress(&self, version: u64, position: &TablePosition) -> Progress {
         let doubt = position.hiding.map(|(first, _)| {
-            format!(
+            phrase!(
                 "version {first} removed the latest row of a key, so the key is absent, although the table has earlier rows of it; add \
-                 `changes: mirror` to the source to serve these, or pause it and run {} to leave the key absent",
-                tables::accept_gap(self.request)
+                 `changes: mirror` to the source to serve these, or pause it and run {accept} to leave the key absent";
+                accept = tables::accept_gap(self.request)
             )
         });
         let of_moved = position.moved.map(|first| {
-            format!(
+            phrase!(
                 "version {first} gave the id of an event other keys or another time, and `changes: append` keeps its old row, so it \
-                 counts twice; push the deletion of that row, pause the source, and run {}; with a change feed and no `where`, the \
-                 source follows such updates",
-                tables::accept_gap(self.request)
+                 counts twice; push the deletion of that row, pause the source, and run {accept}; with a change feed and no `where`, the \
+                 source follows such updates";
+                accept = tables::accept_gap(self.request)
             )
         });
         Progress {

@@ -10,6 +10,7 @@ use std::{
 
 use delta_kernel::{FileMeta, Snapshot, SnapshotRef};
 use lineate_sources::reader::{Changes as ChangeMode, Failure, Gap, Identity, Request};
+use lineate_types::{Action, phrase};
 
 use super::{
     log::Changes,
@@ -237,12 +238,12 @@ impl<'a> Pending<'a> {
         heartbeat: &mut impl Heartbeat,
     ) -> Failure {
         match self.obstacles(version, position, Duration::MAX, heartbeat) {
-            Ok(Obstacles { lost, .. }) if lost.last().is_some() => Failure::Stop(format!(
-                "{lost} of the table cannot be read any more, because log entries have expired or files were vacuumed; {} goes on with \
-                 what is left",
-                tables::accept_gap(self.request)
+            Ok(Obstacles { lost, .. }) if lost.last().is_some() => Failure::Stop(phrase!(
+                "{lost} of the table cannot be read any more, because log entries have expired or files were vacuumed; {accept} \
+                 goes on with what is left";
+                accept = tables::accept_gap(self.request)
             )),
-            Ok(_) => Failure::Outage(format!("a file of version {version} was missing for a moment")),
+            Ok(_) => Failure::outage(format!("a file of version {version} was missing for a moment")),
             Err(failure) => failure,
         }
     }
@@ -251,15 +252,18 @@ impl<'a> Pending<'a> {
     pub(super) fn stop_at_changed(&self, version: u64) -> Failure {
         let (view, accept_gap) = (&self.request.source.view, tables::accept_gap(self.request));
         Failure::Stop(match self.request.columns.identity {
-            Identity::Row => format!(
+            Identity::Row => phrase!(
                 "version {version} updates or deletes rows, but with `identity: row` nothing says which events these are; name the \
                  features that identify an event, as in `identity: [payment_id]`, and resume the source; or run {accept_gap} to leave out \
-                 these changes"
+                 these changes";
+                accept_gap = accept_gap
             ),
-            Identity::KeysAndTime | Identity::Event => format!(
+            Identity::KeysAndTime | Identity::Event => phrase!(
                 "version {version} updates or deletes rows, and the table has no change feed; turn it on with `ALTER TABLE ... SET \
-                 TBLPROPERTIES (delta.enableChangeDataFeed = true)`, and run `lineate source resume {view}`; or run {accept_gap} to read \
-                 the rewritten files this once; or add `changes: mirror` to the source, and then resume it"
+                 TBLPROPERTIES (delta.enableChangeDataFeed = true)`, and run {resume}; or run {accept_gap} to read \
+                 the rewritten files this once; or add `changes: mirror` to the source, and then resume it";
+                resume = Action::resume_source(view),
+                accept_gap = accept_gap
             ),
         })
     }

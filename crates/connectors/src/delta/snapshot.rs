@@ -58,7 +58,7 @@ impl Snapshot {
         let projection = projection.map_err(outage).map_err(text)?;
         let mut take_rows = |batch: RecordBatch| match batch.num_rows() {
             0 => Ok(()),
-            _ => take(self.with_own_schema(&batch).map_err(outage)?).map_err(Failure::Outage),
+            _ => take(self.with_own_schema(&batch).map_err(outage)?).map_err(Failure::outage),
         };
         for part in self.table.parts(&self.latest).map_err(text)? {
             projection.read(&part, &mut take_rows).map_err(text)?;
@@ -95,7 +95,7 @@ pub(super) fn arrow_schema(snapshot: &SnapshotRef, names: &[String]) -> Result<S
 
 fn text(failure: Failure) -> String {
     match failure {
-        Failure::Outage(text) | Failure::Stop(text) => text,
+        Failure::Outage(text) | Failure::Stop(text) => text.to_string(),
         Failure::Closed => "reading was cancelled".to_owned(),
     }
 }

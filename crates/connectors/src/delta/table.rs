@@ -40,9 +40,9 @@ impl Table {
         let (Origin::Delta { path }, System::Objects { url }) =
             (&request.source.origin, &request.connection.system)
         else {
-            return Err(Failure::Outage(format!("{} is not a Delta table", request.source)));
+            return Err(Failure::outage(format!("{} is not a Delta table", request.source)));
         };
-        let (store, prefix) = request.connection.open_store().map_err(Failure::Outage)?;
+        let (store, prefix) = request.connection.open_store().map_err(Failure::outage)?;
         let directory =
             request.connection.directory().map(std::fs::canonicalize).transpose().map_err(outage)?;
         let path = Path::parse(format!("{prefix}/{path}")).map_err(outage)?;
@@ -176,7 +176,7 @@ pub(super) fn id_of(snapshot: &Snapshot) -> &str {
 /// Some errors of the kernel contain a whole schema or a backtrace, so the text is cut.
 pub(super) fn outage(cause: impl Display) -> Failure {
     let cause = cause.to_string();
-    Failure::Outage(format!("the table cannot be read: {cause:.1000}"))
+    Failure::outage(format!("the table cannot be read: {cause:.1000}"))
 }
 
 /// Whether an error can pass, unlike one about a version that the log has lost.

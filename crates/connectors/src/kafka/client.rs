@@ -113,7 +113,7 @@ impl Topic {
     pub(super) fn new(name: &str, brokers: &str, options: BTreeMap<String, String>) -> Result<Self, Failure> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if !(1..=NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "the name of a topic has up to {NAME_BYTES} letters, digits, `.`, `_` and `-`; correct `topic`"
             )));
         }
@@ -174,7 +174,7 @@ impl Topic {
                 KafkaError::ClientConfig(_, why, _, _) | KafkaError::ClientCreation(why) => why,
                 other => other.to_string(),
             };
-            Failure::Outage(format!("librdkafka refuses the `options` of the connection: {why}"))
+            Failure::outage(format!("librdkafka refuses the `options` of the connection: {why}"))
         })?;
         Ok(Client { consumer, topic: self.name.clone() })
     }
@@ -196,7 +196,7 @@ impl Client {
                 let offset =
                     word_after(&text, "end of partition at offset ").and_then(|word| word.parse().ok());
                 let offset =
-                    offset.ok_or_else(|| Failure::Outage(format!("librdkafka names no offset: {text}")))?;
+                    offset.ok_or_else(|| Failure::outage(format!("librdkafka names no offset: {text}")))?;
                 Ok(Some(Polled::End { partition, offset }))
             }
             Some(Err(error)) if error.rdkafka_error_code().is_some_and(is_harmless) => Ok(None),
@@ -239,7 +239,7 @@ impl Client {
 
     /// The failure for a sign that the position no longer fits the topic. The next reader finds out what has happened.
     pub(super) fn changed(&self) -> Failure {
-        Failure::Outage(format!(
+        Failure::outage(format!(
             "topic `{}` no longer continues at the position of the source; the next attempt finds out why",
             self.topic
         ))
@@ -304,7 +304,7 @@ impl Client {
         let topic = &self.topic;
         let reason = Some(self.consumer.context().replace_reason("")).filter(|reason| !reason.is_empty());
         let reason = self.consumer.context().without_tokens(reason.unwrap_or_else(|| error.to_string()));
-        Failure::Outage(match error.rdkafka_error_code() {
+        Failure::outage(match error.rdkafka_error_code() {
             Some(Code::AutoOffsetReset) => return self.changed(),
             Some(Code::UnknownTopicOrPartition | Code::UnknownTopic) => {
                 format!("Kafka has no topic `{topic}`; create it, or correct `topic`")

@@ -55,7 +55,7 @@ impl Decoder {
         let needs_keys = request.columns.reads_key || has_changes || compares_key;
         let url = url.filter(|_| needs_keys || format != MessageFormat::Json);
         let registry = url.map(|url| Registry::new(url, options, request.runtime.clone()));
-        let registry = registry.transpose().map_err(Failure::Outage)?;
+        let registry = registry.transpose().map_err(Failure::outage)?;
         let has_zone = request.columns.file_options.time_zone.is_some();
         Ok(Self {
             format,
@@ -161,7 +161,7 @@ impl Decoder {
         let schema = match registry.schema(id) {
             Ok(files) => compile(id, files, self.has_connect_types),
             Err(Missing::Unusable(why)) => Err(why),
-            Err(Missing::Outage(why)) => return Err(Failure::Outage(format!("the schema registry {why}"))),
+            Err(Missing::Outage(why)) => return Err(Failure::outage(format!("the schema registry {why}"))),
         };
         Ok(unknown.insert(schema))
     }

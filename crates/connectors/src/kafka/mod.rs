@@ -96,12 +96,12 @@ fn settings(request: &Request) -> Result<(Topic, Decoder), Failure> {
     let (Origin::Topic { topic, format }, System::Kafka { brokers, registry }) =
         (&request.source.origin, &request.connection.system)
     else {
-        return Err(Failure::Outage(format!("connection `{}` is not one to Kafka", request.connection.name)));
+        return Err(Failure::outage(format!("connection `{}` is not one to Kafka", request.connection.name)));
     };
-    let options = request.connection.read_options().map_err(Failure::Outage)?;
+    let options = request.connection.read_options().map_err(Failure::outage)?;
     let (for_registry, mut for_brokers) =
         options.into_iter().partition(|(name, _)| name.starts_with(REGISTRY_PREFIX));
     let decoder = Decoder::new(request, *format, registry.as_deref(), for_registry)?;
-    let oauth = OAuth::take_from(&mut for_brokers, &request.runtime).map_err(Failure::Outage)?;
+    let oauth = OAuth::take_from(&mut for_brokers, &request.runtime).map_err(Failure::outage)?;
     Ok((Topic::new(topic, brokers, for_brokers)?.with_oauth(oauth), decoder))
 }

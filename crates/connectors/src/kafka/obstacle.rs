@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use lineate_sources::reader::{Failure, Source};
+use lineate_types::{Action, phrase};
 use rdkafka::Message as _;
 
 use super::{
@@ -43,13 +44,14 @@ impl Extent {
 impl Obstacle {
     /// Why the source is stopped, and what to do.
     pub(super) fn stop(&self, source: &Source) -> Failure {
-        let command = format!("`lineate source resume {} --accept-gap`", source.view);
+        let command = Action::accept_gap(&source.view);
         Failure::Stop(match self {
-            Self::Expired(offsets) => format!(
-                "{source} no longer has {offsets}, which were not read; {command} goes on without them, at the earliest offset"
+            Self::Expired(offsets) => phrase!(
+                "{source} no longer has {offsets}, which were not read; {command} goes on without them, at the earliest offset";
+                command = command
             ),
             Self::Replaced(sign) => {
-                format!("{source} was recreated or truncated: {sign}; {command} reads it from its start")
+                phrase!("{source} was recreated or truncated: {sign}; {command} reads it from its start"; command = command)
             }
         })
     }
@@ -105,7 +107,7 @@ fn compare(
         let sign = format!("it has {} partitions instead of {}", extent.ends.len(), stored.next.len());
         // A topic cannot lose partitions.
         return match is_same {
-            Some(_) => Err(Failure::Outage(format!("a broker has outdated metadata of the topic: {sign}"))),
+            Some(_) => Err(Failure::outage(format!("a broker has outdated metadata of the topic: {sign}"))),
             None => replaced(sign),
         };
     }
@@ -161,7 +163,7 @@ fn read_at(topic: &Topic, id: Option<&str>, mark: Mark) -> Result<Option<Mark>, 
             None => {}
         }
     }
-    Err(Failure::Outage(format!(
+    Err(Failure::outage(format!(
         "partition {} of topic `{}` sends nothing within {} s",
         mark.partition,
         topic.name,

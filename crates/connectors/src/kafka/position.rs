@@ -56,7 +56,7 @@ pub(super) struct Mark {
 impl TopicPosition {
     pub(super) fn parse(state: &str) -> Result<Self, Failure> {
         serde_json::from_str(state).map_err(|cause| {
-            Failure::Outage(format!(
+            Failure::outage(format!(
                 "the position of the topic cannot be read: {cause}; if a later release has stored it, upgrade this node"
             ))
         })

@@ -8,7 +8,7 @@ use arrow::{
     datatypes::Int64Type,
 };
 use lineate_sources::reader::{Changes, Commit, Content, Failure, Gap, Messages, Offsets, Sink, Source};
-use lineate_types::TimestampUs;
+use lineate_types::{Action, TimestampUs, phrase};
 use serde::Deserialize;
 
 use super::position::TopicPosition;
@@ -69,7 +69,7 @@ pub(super) fn cut_batch(
             Content::Unreadable(all) => keep(all, &stays),
             Content::Arrow(rows) => {
                 *rows = filter_record_batch(rows, &BooleanArray::from(stays))
-                    .map_err(|cause| Failure::Outage(cause.to_string()))?;
+                    .map_err(|cause| Failure::outage(cause.to_string()))?;
             }
         }
     }
@@ -86,10 +86,10 @@ pub(super) fn check(source: &Source, position: &TopicPosition) -> Result<(), Fai
         "goes on and keeps them, since it cannot tell them from later rows; the check then fails until you confirm their deletion; \
          if the table was refilled with erased people, erase them again"
     };
-    Err(Failure::Stop(format!(
+    Err(Failure::Stop(phrase!(
         "the table of {source} was truncated at offset {offset} of partition {partition}, but the view still has its rows; \
-         `lineate source resume {} --accept-gap` {outcome}",
-        source.view
+         {accept} {outcome}";
+        accept = Action::accept_gap(&source.view)
     )))
 }
 

@@ -85,7 +85,7 @@ impl Bound {
         let activity = session.query_one(ACTIVITY, &[APPLICATION], sink)?;
         let now = get::<Time>(&activity, 0)?.0;
         if !get::<bool>(&activity, 2)? {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "the role cannot see the transactions of others, so it would miss rows that are committed late; run \
                  `GRANT pg_read_all_stats TO {}`",
                 quoted(get::<&str>(&activity, 3)?)
@@ -153,7 +153,7 @@ fn heard_from_publisher(
     }
     match get::<Option<Time>>(&row, 1)? {
         Some(time) => Ok((Some(time.0), Some(ON_LOGICAL_REPLICA.to_owned()))),
-        None => Err(Failure::Outage(format!(
+        None => Err(Failure::outage(format!(
             "the subscription `{name}` that writes {table} is starting or failing, so rows that it brings later would be missed; see the \
              log of the database, or disable the subscription if it is no longer used"
         ))),

@@ -11,7 +11,7 @@ use std::{
 use lineate_sources::reader::{
     Commit, EXPIRY_COMPARISONS, Envelope, Failure, Gap, Identity, Offsets, Progress, Request, Sink,
 };
-use lineate_types::{DurationUs, TimestampUs};
+use lineate_types::{DurationUs, Phrase, TimestampUs, phrase};
 
 use super::{
     batch::Batch,
@@ -62,7 +62,7 @@ impl Cursor<'_> {
         let mut counted: Option<Instant> = None;
         let mut survey = ErasureSurvey::new(self.request);
         let mut surplus = SurplusCount::default();
-        let mut doubt: Option<String> = None;
+        let mut doubt: Option<Phrase> = None;
         let mut compared_until =
             TimestampUs(stored.as_ref().and_then(|position| position.compared).unwrap_or(0));
         // The time up to which a caller waits for a comparison. Later callers do not put it off.
@@ -80,11 +80,11 @@ impl Cursor<'_> {
             } else if position.next().is_none() {
                 position.table = opened.id.clone();
             } else if !position.table.is_same(&opened.id) {
-                return Err(Failure::Stop(format!(
-                    "table {} was recreated or is in another database now, so the position may not fit its rows; {} reads it from its \
+                return Err(Failure::Stop(phrase!(
+                    "table {} was recreated or is in another database now, so the position may not fit its rows; {accept} reads it from its \
                      start, but only a source with `compare` deletes the rows that it no longer has",
-                    self.table,
-                    tables::accept_gap(self.request)
+                    self.table;
+                    accept = tables::accept_gap(self.request)
                 )));
             }
             sink.columns(opened.table.schema(&self.request.columns))?;
@@ -229,7 +229,7 @@ impl Cursor<'_> {
 
         let name = self.column;
         let Some(column) = table.columns.iter().find(|column| column.name == name) else {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "table {} has no column `{name}` for `cursor`; letter case matters",
                 self.table
             )));
@@ -241,13 +241,13 @@ impl Cursor<'_> {
             )),
             // Local times repeat when clocks are set back, and nothing says whose they are.
             (ValueKind::Timestamp, 0) => {
-                return Err(Failure::Outage(format!(
+                return Err(Failure::outage(format!(
                     "the cursor `{name}` has no time zone, and that of the database is not UTC; if its values are in UTC, run \
                      `ALTER ROLE ... SET TimeZone = 'UTC'` for the role of the connection; otherwise change its type to `timestamptz`"
                 )));
             }
             _ => {
-                return Err(Failure::Outage(format!(
+                return Err(Failure::outage(format!(
                     "the cursor `{name}` is not a timestamp, so nothing tells when all earlier rows are committed; name a `timestamptz` \
                      column that is set to `now()` at each write, or remove `cursor` to read whole snapshots"
                 )));
@@ -331,7 +331,7 @@ impl Cursor<'_> {
         opened: &Opened<'_>,
         position: &mut CursorPosition,
         sink: &mut Sink,
-    ) -> Result<Option<String>, Failure> {
+    ) -> Result<Option<Phrase>, Failure> {
         let missed = self.missed(opened, position, sink)?;
         if position.doubt(&missed) {
             let origin = self.request.source.to_string();
@@ -355,19 +355,22 @@ impl Cursor<'_> {
             "reads that time again"
         };
         let of_count = self.describe(&missed).map(|rows| {
-            format!(
+            phrase!(
                 "the table has {rows}; they were committed later than `settle` allows, or with an old cursor value; set their cursor to \
-                 `now()`, or pause the source and run {}, which {remedy}",
-                tables::accept_gap(self.request)
+                 `now()`, or pause the source and run {accept}, which {remedy}";
+                accept = tables::accept_gap(self.request)
             )
         });
         let of_nulls = has_nulls.then(|| {
-            format!(
+            phrase!(
                 "rows whose `{}` is null or infinity are never read; set it to `now()` in them, or add `compare` to the source",
                 self.column
             )
         });
-        Ok([of_count, of_nulls].into_iter().flatten().reduce(|one, other| format!("{one}; also, {other}")))
+        Ok([of_count, of_nulls]
+            .into_iter()
+            .flatten()
+            .reduce(|one, other| Phrase::join([one, other], "; also, ")))
     }
 
     /// How many more rows than were read the table has, by hour. An update moves a row to a later hour, so fewer are no sign of anything.

@@ -28,7 +28,7 @@ pub(crate) fn read(request: &Request, sink: &mut Sink) -> Result<Infallible, Fai
             Cursor { request, table, column }.follow(*settle, sink)
         }
         Origin::Table { table, cursor: None, .. } => snapshots::follow(request, table, sink),
-        _ => Err(Failure::Outage(format!("{} is not a table of a database", request.source))),
+        _ => Err(Failure::outage(format!("{} is not a table of a database", request.source))),
     }
 }
 

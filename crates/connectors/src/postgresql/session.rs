@@ -54,10 +54,10 @@ pub(super) struct Time(pub(super) TimestampUs);
 impl Session {
     /// Reads the secrets, and connects.
     pub(super) fn open(connection: &Connection, heartbeat: &mut impl Heartbeat) -> Result<Self, Failure> {
-        let unusable = |why: String| Failure::Outage(format!("connection `{}`: {why}", connection.name));
+        let unusable = |why: String| Failure::outage(format!("connection `{}`: {why}", connection.name));
         let authorities =
             std::env::home_dir().map(|home| home.join(".postgresql/root.crt")).filter(|file| file.exists());
-        let settings = Settings::of(connection.read_options().map_err(Failure::Outage)?, authorities)
+        let settings = Settings::of(connection.read_options().map_err(Failure::outage)?, authorities)
             .map_err(unusable)?;
         let tls = settings.tls.connector().map_err(unusable)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -129,7 +129,7 @@ impl Session {
         heartbeat: &mut impl Heartbeat,
     ) -> Result<T, Failure> {
         let answer = within(&self.runtime, limit, future, heartbeat).inspect_err(|_| self.cancel())?;
-        answer.map_err(|cause| Failure::Outage(described(&cause)))
+        answer.map_err(|cause| Failure::outage(described(&cause)))
     }
 
     /// Otherwise the server goes on with a statement until it has a row to send.
@@ -163,7 +163,7 @@ impl<'a> FromSql<'a> for Time {
 
 /// A value of a row.
 pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Failure> {
-    row.try_get(column).map_err(|cause| Failure::Outage(described(&cause)))
+    row.try_get(column).map_err(|cause| Failure::outage(described(&cause)))
 }
 
 fn within<T>(
@@ -180,7 +180,7 @@ fn within<T>(
         }
         heartbeat.beat()?;
     }
-    Err(Failure::Outage(format!("the database has not answered for {} seconds", limit.as_secs())))
+    Err(Failure::outage(format!("the database has not answered for {} seconds", limit.as_secs())))
 }
 
 /// The library has the reason only in the source of its error.

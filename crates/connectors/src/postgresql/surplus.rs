@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use lineate_sources::reader::{Columns, Failure, Sink};
-use lineate_types::TimestampUs;
+use lineate_types::{Phrase, TimestampUs, phrase};
 
 use super::{
     cursor::recount_period,
@@ -23,7 +23,7 @@ pub(super) struct SurplusCount {
     duration: Duration,
     /// Up to when the source was complete then.
     complete_until: Option<TimestampUs>,
-    pub(super) doubt: Option<String>,
+    pub(super) doubt: Option<Phrase>,
 }
 
 impl SurplusCount {
@@ -54,7 +54,7 @@ impl SurplusCount {
             Err(other) => return Err(other),
         };
         let doubt = finding.map(|finding| {
-            format!(
+            phrase!(
                 "{finding}; add `compare: 1d` to the source to remove the rows that the table lacks, or `changes: append` to keep them"
             )
         });

@@ -57,12 +57,12 @@ pub(super) struct Child {
 impl Child {
     pub(super) fn start(reader: &PythonReader) -> Result<Self, Failure> {
         let Some(interpreter) = &reader.interpreter else {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "the server finds no Python; name one in its setting `python`, and {INSTALL}"
             )));
         };
         let cannot_start = |cause: io::Error| {
-            Failure::Outage(format!(
+            Failure::outage(format!(
                 "{} cannot be started: {cause}; name an interpreter in the setting `python`, and {INSTALL}",
                 interpreter.display()
             ))
@@ -110,7 +110,7 @@ impl Child {
                 Ok(Ok((b'R', rows))) => return Ok(Frame::Rows(rows)),
                 Ok(Ok((b'E', trailer))) => return Ok(Frame::Trailer(trailer)),
                 Ok(Ok((b'F', why))) => {
-                    return Err(Failure::Outage(String::from_utf8_lossy(&why).into_owned()));
+                    return Err(Failure::outage(String::from_utf8_lossy(&why).into_owned()));
                 }
                 Ok(Ok(_)) => return Err(confused("a frame of an unknown kind")),
                 Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
@@ -120,7 +120,7 @@ impl Child {
                 Err(RecvTimeoutError::Timeout) if since.elapsed() < SILENCE => sink.alive()?,
                 Err(RecvTimeoutError::Timeout) => {
                     return Err(Failure::Outage(
-                        "its reader in Python was silent for an hour, and was ended".to_owned(),
+                        "its reader in Python was silent for an hour, and was ended".into(),
                     ));
                 }
             }
@@ -130,7 +130,7 @@ impl Child {
     fn early_end(&mut self) -> Failure {
         let last_words = self.last_words.recv_timeout(Duration::from_secs(5)).unwrap_or_default();
         if last_words.contains("No module named") {
-            return Failure::Outage(format!(
+            return Failure::outage(format!(
                 "its reader in Python does not start: {last_words}; {INSTALL}, name another interpreter in the setting `python`, or list \
                  `PYTHONPATH` in the `environment` of the connection"
             ));
@@ -141,7 +141,7 @@ impl Child {
             Ok(status) if last_words.is_empty() => format!(" ({status})"),
             _ => format!(": {last_words}"),
         };
-        Failure::Outage(format!(
+        Failure::outage(format!(
             "its reader in Python has ended before the last row, so nothing was written{said}"
         ))
     }
@@ -157,7 +157,7 @@ impl Drop for Child {
 
 /// The failure if the child does not keep to the protocol.
 pub(super) fn confused(what: &str) -> Failure {
-    Failure::Outage(format!(
+    Failure::outage(format!(
         "its reader in Python has sent {what}, so nothing was written; the Python package must be of the server's release"
     ))
 }

@@ -46,7 +46,7 @@ struct PythonTable<'a> {
 /// Reads until that fails.
 pub(crate) fn read(request: &Request, reader: &PythonReader, sink: &mut Sink) -> Result<Infallible, Failure> {
     let Origin::Table { table, cursor, settle } = &request.source.origin else {
-        return Err(Failure::Outage(format!("{} is not a table of a database", request.source)));
+        return Err(Failure::outage(format!("{} is not a table of a database", request.source)));
     };
     let table = PythonTable { request, reader, name: table, cursor: cursor.as_deref() };
     match cursor {

@@ -97,14 +97,14 @@ impl<'a> Reading<'a> {
         cursor: Option<&'a str>,
         sink: &mut Sink,
     ) -> Result<Self, Failure> {
-        let options = request.connection.read_options().map_err(Failure::Outage)?;
+        let options = request.connection.read_options().map_err(Failure::outage)?;
         let database = match reader.database {
             PythonDatabase::Sql => "sql",
             PythonDatabase::Iceberg => "iceberg",
         };
         let (connection, directory) = (request.connection.name.as_str(), reader.directory.as_deref());
         if directory.is_some_and(|directory| directory.to_str().is_none()) {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "the `directory` of connection `{connection}` is not UTF-8"
             )));
         }
@@ -116,7 +116,7 @@ impl<'a> Reading<'a> {
         let reading = Self { request, name, cursor, child, table: parsed(&table)? };
 
         if let Some(cursor) = cursor.filter(|cursor| !reading.names().contains(cursor)) {
-            return Err(Failure::Outage(format!(
+            return Err(Failure::outage(format!(
                 "table {name} has no column `{cursor}` for `cursor`; letter case matters"
             )));
         }

@@ -4,6 +4,7 @@ use lineate_state::{
     catalog::sources::{FieldCondition, Source},
     command::SeenFields,
 };
+use lineate_types::{Action, Phrase, phrase};
 
 use crate::work::seen_fields::fingerprint;
 
@@ -19,24 +20,24 @@ pub(super) fn doubt(
     seen: Option<&SeenFields>,
     stored: Option<&SeenFields>,
     source: &Source,
-) -> Option<String> {
+) -> Option<Phrase> {
     if is_missed(seen?, stored, fingerprint(KEPT_NULL)) {
-        return Some(format!(
+        return Some(phrase!(
             "Kafka Connect may have sent the default of an optional column in place of a null; set `replace.null.with.default` to \
              `false` in its converter and transforms (for Avro, `ignore.default.for.nullables` to `true`), and take a new snapshot; if \
-             that is done, or such columns have no nulls, run `lineate source resume {} --accept-gap` once while the source is running",
-            source.view
+             that is done, or such columns have no nulls, run {accept} once while the source is running";
+            accept = Action::accept_gap(&source.view)
         ));
     }
     if let Some((text, _)) = absent_fields(seen, source).into_iter().find(|(_, is_optional)| !is_optional) {
-        return Some(text);
+        return Some(text.into());
     }
     let FieldCondition { path, values, .. } = unmet_condition(seen?, stored, source)?;
-    Some(format!(
+    Some(phrase!(
         "all messages were skipped, since none has had {} in `{path}`; correct `where` and replay the source; if that value is only \
-         rare, wait for it, or run `lineate source resume {} --accept-gap` while the source is running",
-        values.join(" or "),
-        source.view
+         rare, wait for it, or run {accept} while the source is running",
+        values.join(" or ");
+        accept = Action::accept_gap(&source.view)
     ))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lineate_state::{catalog::sources::Origin, command::SourcePosition, meta::StoredSource};
-use lineate_types::TimestampUs;
+use lineate_types::{Action, Phrase, TimestampUs, phrase};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -175,13 +175,13 @@ pub fn last_comparison(position: &SourcePosition) -> Option<TimestampUs> {
 }
 
 /// The first lasting doubt of a source, with advice.
-pub(super) fn doubt(stored: &StoredSource) -> Option<String> {
+pub(super) fn doubt(stored: &StoredSource) -> Option<Phrase> {
     let first = PositionFindings::at(stored.position.as_ref()).pop_doubt()?;
-    Some(format!(
-        "{}; {} run `lineate source resume {} --accept-gap` while the source is running",
+    Some(phrase!(
+        "{}; {} run {accept} while the source is running",
         first.finding(&stored.source.origin),
-        first.remedy(&stored.source.origin),
-        stored.source.view
+        first.remedy(&stored.source.origin);
+        accept = Action::accept_gap(&stored.source.view)
     ))
 }
 

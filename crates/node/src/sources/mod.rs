@@ -24,7 +24,9 @@ use lineate_state::{
     command::{SourceMode, SourceStep},
     meta::{Meta, StoredSource},
 };
-use lineate_types::{DurationUs, Hash, Name, Phrase, Principal, TimestampUs, VersionedName, ViewId};
+use lineate_types::{
+    Action, DurationUs, Hash, Name, Phrase, Principal, TimestampUs, VersionedName, ViewId, phrase,
+};
 
 use crate::{
     Error, Node, Result,
@@ -62,7 +64,9 @@ impl SourcesHandle<'_> {
         for status in &mut all {
             status.rejected = rejected::count(self.node, &status.project, &status.view, up_to).await?;
             if status.doubt.is_none() {
-                status.doubt = held_rows::doubt(self.node, &status.project, &status.view, up_to).await?;
+                status.doubt = held_rows::doubt(self.node, &status.project, &status.view, up_to)
+                    .await?
+                    .map(Phrase::from);
             }
         }
         Ok(all)
@@ -180,7 +184,7 @@ fn status_of(
     let failure = seen.failure.filter(|_| *mode == SourceMode::Running);
     let (state, error) = match (mode, &failure) {
         (SourceMode::Paused, _) => (SourceState::Paused, None),
-        (SourceMode::Stopped(why), _) => (SourceState::Stopped, Some(why.clone())),
+        (SourceMode::Stopped { .. }, _) => (SourceState::Stopped, mode.why_stopped()),
         (SourceMode::Running, Some((why, _))) => (SourceState::Retrying, Some(why.clone())),
         (SourceMode::Running, None) => (SourceState::Following, None),
     };
@@ -201,8 +205,10 @@ fn status_of(
     });
     // `--accept-gap` would end the doubt about fields, so that of the reader must not hide it.
     let of_fields = filters::doubt(fields, stored.fields.as_ref(), source).or(of_features);
-    let shown_together =
-        [seen.doubt, of_fields].into_iter().flatten().reduce(|first, next| format!("{first}; also, {next}"));
+    let shown_together = [seen.doubt, of_fields]
+        .into_iter()
+        .flatten()
+        .reduce(|first, next| Phrase::join([first, next], "; also, "));
     SourceStatus {
         project: project.clone(),
         view: source.view.clone(),
@@ -221,7 +227,7 @@ fn status_of(
         doubt: findings::doubt(stored)
             .or_else(|| doubt_of_unkeyed_deletions(stored))
             .or(shown_together)
-            .or_else(|| empty_rows::doubt(stored.empty_rows)),
+            .or_else(|| empty_rows::doubt(stored.empty_rows).map(Phrase::from)),
         notices: [
             seen.of_reader,
             filters::notices(seen.skipped, fields, source).into_iter().map(Phrase::from).collect(),
@@ -236,14 +242,13 @@ fn status_of(
 }
 
 /// Says so if states were deleted by messages with other keys. Only an operator knows whether those deletions are right.
-fn doubt_of_unkeyed_deletions(stored: &StoredSource) -> Option<String> {
+fn doubt_of_unkeyed_deletions(stored: &StoredSource) -> Option<Phrase> {
     (stored.fields.as_ref()?.trusts_unkeyed_deletions == Some(false)).then(|| {
-        format!(
+        phrase!(
             "an entity was deleted by a message whose key does not name just that entity; that is only right if deletions have the \
              whole old row (`REPLICA IDENTITY FULL`), and no entity gets a second row, not even as a replacement; if both hold, run \
-             `lineate source resume {} --accept-gap` once while the source is running; otherwise follow the table itself with \
-             `changes: mirror`",
-            stored.source.view
+             {accept} once while the source is running; otherwise follow the table itself with `changes: mirror`";
+            accept = Action::accept_gap(&stored.source.view)
         )
     })
 }

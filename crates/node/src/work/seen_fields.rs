@@ -6,7 +6,7 @@ use lineate_state::{
     catalog::sources::name_in_data,
     command::{FieldPresence, SeenFields},
 };
-use lineate_types::{Hash, Name, Notice, NoticeCode, ViewDefinition, limits};
+use lineate_types::{Action, Hash, Name, Notice, NoticeCode, Phrase, ViewDefinition, limits, phrase};
 
 /// Where counts of rows stop. So many rows in sequence make a field regular, and are too long a gap for any field.
 pub const MANY_ROWS: u32 = 1_000;
@@ -106,7 +106,7 @@ pub fn keep_renames(seen: &mut SeenFields, before: &SeenFields, stored: &SeenFie
 }
 
 /// Why some features of a view may have missed values. Only what is `stored` says which of them are optional.
-pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewDefinition) -> Option<String> {
+pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewDefinition) -> Option<Phrase> {
     let named = |is_meant: &dyn Fn(&FieldPresence) -> bool| {
         let all = view.features.iter().map(|feature| &feature.name);
         let all =
@@ -129,11 +129,10 @@ pub(crate) fn doubt(seen: &SeenFields, stored: Option<&SeenFields>, view: &ViewD
     ];
     let reasons: Vec<String> = reasons.into_iter().flatten().collect();
     (!reasons.is_empty()).then(|| {
-        format!(
-            "{}; if a field has another name or path, say so with `from` in its feature; if it is optional, \
-             run `lineate source resume {} --accept-gap`",
-            reasons.join("; "),
-            view.name
+        phrase!(
+            "{}; if a field has another name or path, say so with `from` in its feature; if it is optional, run {accept}",
+            reasons.join("; ");
+            accept = Action::accept_gap(&view.name)
         )
     })
 }

@@ -18,9 +18,9 @@ pub struct Observation {
     /// Whether it has committed rows or rejected messages.
     pub has_written: bool,
     /// Why its last attempt failed, and since when all have.
-    pub failure: Option<(String, Instant)>,
+    pub failure: Option<(Phrase, Instant)>,
     /// Why it may have missed rows.
-    pub doubt: Option<String>,
+    pub doubt: Option<Phrase>,
     /// What its reader has to say.
     pub of_reader: Vec<Phrase>,
     /// The notices about its last rows.

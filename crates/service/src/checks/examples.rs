@@ -36,6 +36,7 @@ pub async fn name_examples(app: &App, result: &mut CheckResult) -> BTreeMap<Stri
     for finding in result.findings.iter_mut().filter(|finding| is_skew(finding)) {
         if let Some((row, id)) = examples.get(&finding.column) {
             let cause = row.replace_by_id(&mut finding.detail, id);
+            result.actions.extend(lineate_proto::actions(cause.actions()));
             add_cause(finding, Some(cause));
             of_features.insert(finding.column.clone(), id.clone());
         }

@@ -201,8 +201,7 @@ pub(crate) async fn pass(
     if !has_passed && despite.is_none() {
         return Err(Error::Gate(phrase!(
             "{model} does not pass the gate of `{alias}`: {why}{advice}; {check} shows the report";
-            // These are texts of the report, which the ledger keeps.
-            why = Phrase::from_stored(&trial.refusal()),
+            why = trial.refusal(),
             advice = advice,
             check = Action::check(format!("model:{project}/{model}"))
         )));

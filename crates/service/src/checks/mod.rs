@@ -263,17 +263,15 @@ fn with_definition(result: v1::CheckResult, defined: &DefinedWatch) -> v1::Check
 
 fn message(result: CheckResult) -> v1::CheckResult {
     let CheckResult { project, check, checked_at, since, summary, findings, models, query } = result;
-    let summary = finding_message(summary);
-    let findings: Vec<CheckFinding> =
-        findings.into_iter().map(Finding::with_example).map(finding_message).collect();
-    // A result is recorded as text, and a new one must read like a recorded one.
-    let details = findings.iter().chain([&summary]).map(|finding| Phrase::from_stored(&finding.detail));
-    let actions: BTreeSet<_> = details.flat_map(|detail| detail.actions().to_vec()).collect();
+    let findings: Vec<Finding> = findings.into_iter().map(Finding::with_example).collect();
+    let texts =
+        findings.iter().chain([&summary]).flat_map(|finding| finding.detail.iter().chain(&finding.cause));
+    let actions: BTreeSet<_> = texts.flat_map(Phrase::actions).cloned().collect();
     v1::CheckResult {
         project: project.to_string(),
         check,
-        summary: Some(summary),
-        findings,
+        summary: Some(finding_message(summary)),
+        findings: findings.into_iter().map(finding_message).collect(),
         actions: lineate_proto::actions(&actions),
         models,
         query,
@@ -293,7 +291,7 @@ fn finding_message(finding: Finding) -> CheckFinding {
         value,
         limit,
         window_us: window.map(|window| window.0),
-        detail: detail.unwrap_or_default(),
+        detail: detail.unwrap_or_default().to_string(),
         cause: String::new(),
         is_uncompared,
     };
@@ -302,9 +300,9 @@ fn finding_message(finding: Finding) -> CheckFinding {
 }
 
 /// The caller may read the rows that a cause can quote. It also ends the detail, so that the detail alone is a whole answer.
-fn add_cause(finding: &mut CheckFinding, cause: Option<String>) {
+fn add_cause(finding: &mut CheckFinding, cause: Option<Phrase>) {
     if let Some(cause) = cause {
         finding.detail = format!("{}: {cause}", finding.detail);
-        finding.cause = cause;
+        finding.cause = cause.to_string();
     }
 }

@@ -22,7 +22,7 @@ use lineate_state::{
     command::{DriftState, DriftStatistic, SourceMode, SourcePosition, SourceStep},
     meta::{ModelState, StoredSource},
 };
-use lineate_types::{EntityKey, Name, TimestampUs, ViewDefinition};
+use lineate_types::{Action, EntityKey, Name, Phrase, TimestampUs, ViewDefinition, phrase};
 use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 
@@ -92,12 +92,13 @@ impl SourceWriter<'_> {
             (is_accepted(one), one.0 != DriftStatistic::DeletedKeys, Reverse(one.1.value))
         });
         let why = explain(&source.view, limit, &excesses, &self.expiry(&measured));
-        tracing::error!(%project, view = %source.view, why, "a source has stopped");
+        tracing::error!(%project, view = %source.view, why = why.as_str(), "a source has stopped");
+        let mode = SourceMode::stopped(&why, self.node.meta().read().level());
         let covered =
             excesses.iter().enumerate().filter(|(place, one)| *place < LISTED_STATISTICS || is_accepted(one));
         let shown = covered.map(|(_, (statistic, excess))| (statistic.clone(), excess.value)).collect();
         let stop = SourceStep {
-            mode: Some(SourceMode::Stopped(why)),
+            mode: Some(mode),
             drift: Some(DriftState { has_new_conditions, shown, accepted: BTreeMap::new() }),
             complete_until: step.complete_until,
             ..SourceStep::default()
@@ -279,7 +280,7 @@ fn readers(
 }
 
 /// The message of a stop. It is stored and sent in alerts, so it has counts and names, but no values.
-fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expiry: &str) -> String {
+fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expiry: &str) -> Phrase {
     let describe = |(_, Excess { effect, models, .. }): &(DriftStatistic, Excess)| {
         if models.is_empty() {
             return effect.clone();
@@ -288,15 +289,18 @@ fn explain(view: &Name, limit: u32, excesses: &[(DriftStatistic, Excess)], expir
     };
     // An error can cut the middle of a long message.
     let pointer = if excesses.len() > UNCUT_STATISTICS {
-        format!("; `lineate source status {view}` shows the whole list")
+        phrase!("; {status} shows the whole list"; status = Action::show_source(view))
     } else {
-        String::new()
+        Phrase::default()
     };
-    format!(
+    phrase!(
         "nothing of this reading was written, because it exceeds `max_drift: {}`; {expiry}; {}{pointer}; repair the table and run \
-         `lineate source resume {view}`, or, if the table is right, `lineate source resume {view} --accept-gap`",
+         {resume}, or, if the table is right, {accept}",
         f64::from(limit) / 1e6,
-        listed(excesses.iter().map(describe).collect(), LISTED_STATISTICS, "; "),
+        listed(excesses.iter().map(describe).collect(), LISTED_STATISTICS, "; ");
+        pointer = pointer,
+        resume = Action::resume_source(view),
+        accept = Action::accept_gap(view)
     )
 }
 

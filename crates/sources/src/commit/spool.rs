@@ -310,9 +310,7 @@ impl<'a> SourceWriter<'a> {
         let Some(mut seen) = load.keys.take().filter(|_| !load.has_unreadable) else { return Ok(()) };
         for view in self.views().cloned().collect::<Vec<_>>() {
             if view.keys != self.targets.newest.keys {
-                return Err(Error::Invalid(format!(
-                    "{view} has other keys than the newest version; `lineate retire view:{view}` ends its use"
-                )));
+                return Err(super::comparison::other_keys(&view));
             }
             // Also rows that have expired or are not known yet, since a label can see them.
             let wanted =

@@ -20,7 +20,7 @@ use lineate_replica::{Cancellation, ERASED_MESSAGE, ErasedEntities, system};
 use lineate_segment::{row_bytes::least_row_bytes, run::batch_bytes, schema::ViewSchema};
 use lineate_state::{catalog::sources::Origin, command::SourceStep, meta::StoredSource};
 use lineate_types::{
-    ErrorKind, HasKind, Name, Notice, Phrase, TimestampUs, VersionedName, ViewDefinition, limits,
+    ErrorKind, HasKind, Name, Notice, Phrase, Problem, TimestampUs, VersionedName, ViewDefinition, limits,
 };
 
 use super::{file_rows::line_of, spool::Spool};
@@ -169,7 +169,7 @@ impl<'a> SourceWriter<'a> {
     /// # Errors
     /// It does not.
     pub(crate) fn check_columns(&self, table: SchemaRef) -> Result<()> {
-        let explained = |error: Error| Error::Invalid(error.phrase().in_view().to_string());
+        let explained = |error: Error| Error::from(Problem::invalid(error.phrase().in_view()));
         self.targets.converter.check_columns(table).map_err(explained)
     }
 

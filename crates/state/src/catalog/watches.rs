@@ -24,7 +24,7 @@ pub const FROM_RULES: &str = "lineate:rules";
 /// The view with the results of a project's checks.
 pub const RESULTS: &str = "check_results";
 /// The features that it only has if it was defined at level 20 or later. Without them, its details must say the same in words.
-pub const CODED_RESULT_FEATURES: [&str; 2] = ["code", "example_row"];
+pub const CODED_RESULT_FEATURES: [&str; 3] = ["code", "example_row", "actions"];
 /// What comes before an approver in the [lines](Watch::lines) of a monitor.
 const APPROVER: &str = "gate approver: ";
 

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Hash, Name, TimestampUs};
+use lineate_types::{Hash, Name, Phrase, TimestampUs};
 use minicbor::{Decode, Encode};
+
+use crate::{StoredAction, level::Level};
 
 /// The first and the last offset of some messages, by partition.
 pub type Offsets = BTreeMap<i32, (i64, i64)>;
@@ -80,9 +82,32 @@ pub enum SourceMode {
     /// It was paused, or the store was restored.
     #[n(1)]
     Paused,
-    /// It cannot go on, for this reason.
+    /// It cannot go on.
     #[n(2)]
-    Stopped(#[n(0)] String),
+    Stopped {
+        /// The reason.
+        #[n(0)]
+        why: String,
+        /// The actions that the reason names. `None` below level 20.
+        #[n(1)]
+        actions: Option<Vec<StoredAction>>,
+    },
+}
+
+impl SourceMode {
+    /// A stop for a reason, in a store of some level.
+    pub fn stopped(why: &Phrase, level: Level) -> Self {
+        Self::Stopped {
+            why: why.to_string(),
+            actions: (level >= Level::V0_20).then(|| StoredAction::all_of(why)),
+        }
+    }
+
+    /// Why the source has stopped, if it has.
+    pub fn why_stopped(&self) -> Option<Phrase> {
+        let Self::Stopped { why, actions } = self else { return None };
+        Some(StoredAction::restore(why, actions.as_deref()))
+    }
 }
 
 /// How far a topic or table is committed.

@@ -107,6 +107,9 @@ impl Meta {
         if step.drift.is_some() {
             self.check_level(Level::DRIFT, "the drift of a source")?;
         }
+        if matches!(step.mode, Some(SourceMode::Stopped { actions: Some(_), .. })) {
+            self.check_level(Level::V0_20, "keeping the actions of a stopped source")?;
+        }
         if step.empty_rows.is_some() {
             self.check_level(Level::RANKING_FEATURES, "counting the empty rows of a source")?;
         }

@@ -329,7 +329,8 @@ fn a_plan_warns_of_an_added_feature_if_the_table_is_not_read_again() {
 fn golden_bytes_of_sources() {
     let mut host = with_source();
     let file = KnownFile { version: Some(hash(2)), loaded: None, is_rejected: true };
-    let (mode, complete_until) = (Some(SourceMode::Stopped("why".into())), Some(TimestampUs(7)));
+    let mode = Some(SourceMode::Stopped { why: "why".into(), actions: None });
+    let complete_until = Some(TimestampUs(7));
     let command =
         SourceStep { mode, complete_until, files: vec![(hash(1), file)], gap: Some(hash(3)), ..step(1, 5) }
             .command(ViewId(1), None);

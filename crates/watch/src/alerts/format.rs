@@ -52,7 +52,7 @@ pub(super) fn cloud_event(node: &Node, project: &Name, row: &Row) -> Value {
         "subject": row.check,
         "time": row.checked_at.map(|time| time.to_string()),
         "datacontenttype": "application/json",
-        "data": {"project": project.as_str(), "check": row.check, "state": state, "detail": detail, "models": row.models()},
+        "data": {"project": project.as_str(), "check": row.check, "state": state, "detail": detail.as_deref(), "models": row.models()},
     })
 }
 
@@ -60,7 +60,7 @@ pub(super) fn cloud_event(node: &Node, project: &Name, row: &Row) -> Value {
 pub(super) fn slack_message(project: &Name, row: &Row) -> Value {
     let (Finding { state, detail, .. }, models) = (&row.finding, row.models());
     let mut lines = vec![headline(project, &row.check, *state)];
-    lines.extend(detail.clone());
+    lines.extend(detail.as_deref().map(str::to_owned));
     lines.extend(row.checked_at.map(|time| format!("Checked at {time}")));
     if *state != State::Passed && !models.is_empty() {
         lines.push(format!("Models at risk: `{}`", models.join("`, `")));

@@ -14,11 +14,15 @@ use lineate_node::{
     impact::{WithdrawnInput, upstream, withdrawals_behind},
 };
 use lineate_state::{
+    StoredAction,
     catalog::watches::{ApprovalCheck, Expectation, Gate, Metric},
+    level::Level,
     meta::{DatasetState, EvaluationState, ModelState},
 };
 use lineate_statistics::metrics::tolerance;
-use lineate_types::{Hash, Name, SPLIT_COLUMN, TimestampUs, VersionedName};
+use lineate_types::{
+    Action, HasKind, Hash, Name, Phrase, Problem, SPLIT_COLUMN, TimestampUs, VersionedName, phrase,
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::evaluate::{EvaluationOptions, EvaluationRequest, evaluate};
@@ -58,7 +62,9 @@ pub struct Trial {
     /// The record of the version that had the alias last.
     pub current: Option<Hash>,
     /// Every reason why it has not passed.
-    reasons: Vec<String>,
+    reasons: Vec<Phrase>,
+    /// The level of the store, which decides the form of the recorded report.
+    level: Level,
 }
 
 /// What a trial has found so far. It goes on after an obstacle, so that one refusal has all reasons.
@@ -66,7 +72,7 @@ pub struct Trial {
 struct Judgement {
     findings: Vec<Finding>,
     /// Why a part of the gate cannot be tried.
-    obstacles: Vec<String>,
+    obstacles: Vec<Phrase>,
     /// What to say if the version passes.
     passed: String,
     /// What to say in any case.
@@ -91,6 +97,9 @@ struct Recorded {
     summary: Finding,
     despite: Option<String>,
     findings: Vec<Finding>,
+    /// The actions that the details name. Left out below level 20.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    actions: Option<Vec<StoredAction>>,
 }
 
 /// Tries the gate of an alias for a version. `promoter` is the agent that is about to promote the version. Blocks.
@@ -121,23 +130,25 @@ pub fn try_gate(
     judge_lineage(node, model, on_withdrawn, &mut judgement);
     let rival = current.filter(|current| *current != model.record);
     if let Err(error) = judge_outputs(node, model, rival, gate, on_withdrawn, &mut judgement) {
-        judgement.obstacles.insert(0, error.to_string());
+        judgement.obstacles.insert(0, error.phrase());
     }
     let (mut summary, reasons) = (judgement.summary(), judgement.reasons());
     let mut findings = judgement.findings;
     if let Some(detail) = summary.detail.as_mut().filter(|_| holders.contains(&model.record)) {
-        *detail += "; it has had the alias, so it may always get it again";
+        detail.push("; it has had the alias, so it may always get it again");
     }
     findings.sort_by_key(|finding| (!finding.column.starts_with('('), std::cmp::Reverse(finding.state)));
     if let Some(detail) = summary.detail.as_mut().filter(|_| findings.len() > FINDINGS) {
-        *detail += &format!("; {FINDINGS} of {} findings are listed", findings.len());
+        detail.push(format!("; {FINDINGS} of {} findings are listed", findings.len()));
     }
     findings.truncate(FINDINGS);
     let result = CheckResult::new(project, format!("gate:{name}@{alias}"), node.time().now(), summary);
+    let level = node.meta().read().level();
     Ok(Trial {
         result: CheckResult { findings, models: vec![models::title(model)], ..result },
         current,
         reasons,
+        level,
     })
 }
 
@@ -188,6 +199,19 @@ pub fn lacks_of(test: &DatasetState, columns: &[&str], part: Option<&str>) -> Ve
     in_parts.into_iter().chain(of_columns.chain(of_part).map(|error| error.to_string())).collect()
 }
 
+/// The command that evaluates a version as a gate needs it.
+fn command_to_evaluate(title: &str, test: &VersionedName, gate: &Gate) -> Phrase {
+    let action = |label: &str| match &gate.split {
+        Some(part) => Action::evaluate_split(title, test, part, label),
+        None => Action::evaluate(title, test, label),
+    };
+    match Name::new(&gate.label) {
+        Ok(label) => action(label.as_str()).into(),
+        // Another client would take the quotes of the shell for a part of the label.
+        Err(_) => action(&format!("'{}'", gate.label.replace('\'', r"'\''"))).text().into(),
+    }
+}
+
 /// Judges the outputs of the version on the test set. Returns the obstacle that ends this.
 fn judge_outputs(
     node: &Node,
@@ -232,12 +256,11 @@ fn judge_outputs(
             if let Some(advice) = &redefined {
                 return crate::invalid(advice.clone());
             }
-            let (title, label) = (models::title(model), &gate.label);
-            let label = Name::new(label).map_or_else(|_| format!("'{}'", label.replace('\'', r"'\''")), |name| name.to_string());
-            let split = gate.split.as_ref().map(|part| format!(" --split {part}")).unwrap_or_default();
-            crate::invalid(format!(
-                "{title} was not evaluated on {tested}{by}; run `lineate model evaluate {title} --test {wanted}{split} --label {label} --outputs FILE`"
-            ))
+            let title = models::title(model);
+            let evaluate = command_to_evaluate(&title, &wanted, gate);
+            let why =
+                phrase!("{title} was not evaluated on {tested}{by}; run {evaluate}"; evaluate = evaluate);
+            crate::Error::from(Problem::invalid(why))
         })?;
         if set == test.record {
             let scores = Scored::read(node, &outputs, None, gate)?;
@@ -252,13 +275,16 @@ fn judge_outputs(
         })
     };
     let is_needed = gate.expect.iter().any(|expectation| expectation.current.is_some());
-    let scored_rival = |record: Hash| {
+    let scored_rival = |record: Hash| -> Result<ScoredVersion> {
         let rival = node.meta().read().models().find(|other| other.record == record).cloned();
-        let why = "the version that had the alias was removed, so there is no `current`; `--despite REASON` promotes this one";
-        scored(&rival.ok_or_else(|| crate::invalid(why.to_owned()))?)
+        let why = phrase!(
+            "the version that had the alias was removed, so there is no `current`; {despite} promotes this one";
+            despite = Action::despite_reason()
+        );
+        scored(&rival.ok_or_else(|| Problem::invalid(why))?)
     };
     let current = rival.filter(|_| is_needed).map(scored_rival).transpose().unwrap_or_else(|error| {
-        obstacles.push(error.to_string());
+        obstacles.push(error.phrase());
         None
     });
     warnings.extend(current.as_ref().and_then(|version| version.redefined.clone()));
@@ -461,21 +487,24 @@ impl Trial {
     /// The text of the report for the record. `despite` is why the version is promoted although it has not passed.
     pub fn report(&self, despite: Option<&str>) -> String {
         let CheckResult { check, summary, findings, .. } = self.result.clone();
-        let recorded = Recorded { check, summary, despite: despite.map(str::to_owned), findings };
+        let actions = findings.iter().chain([&summary]).flat_map(Finding::stored_actions).collect();
+        let actions = (self.level >= Level::V0_20).then_some(actions);
+        let recorded = Recorded { check, summary, despite: despite.map(str::to_owned), findings, actions };
         serde_json::to_string(&recorded).expect("invariant: texts and numbers are JSON")
     }
 
     /// Why the version is refused, in one line. Reasons that do not fit are counted.
-    pub fn refusal(&self) -> String {
+    pub fn refusal(&self) -> Phrase {
         let Some((first, others)) = self.reasons.split_first() else {
             return self.result.summary.detail.clone().unwrap_or_default();
         };
         let mut line = first.clone();
         for (listed, reason) in others.iter().enumerate() {
             if line.len() + reason.len() > REFUSAL_BYTES {
-                return format!("{line}; and {} more", others.len() - listed);
+                line.push(format!("; and {} more", others.len() - listed));
+                break;
             }
-            line.extend(["; ", reason.as_str()]);
+            line.push(phrase!("; {reason}"; reason = reason));
         }
         line
     }
@@ -490,22 +519,23 @@ impl Judgement {
         let Finding { state, detail, .. } = Finding::summary(&self.findings, passed);
         let more = self.warnings.len().saturating_sub(WARNINGS);
         let mut parts = Vec::from_iter(detail.filter(|_| !self.findings.is_empty()));
-        parts.extend(self.obstacles.iter().chain(self.warnings.iter().take(WARNINGS)).cloned());
-        parts.extend((more > 0).then(|| format!("and {more} more")));
-        Finding::new("", state.max(least), parts.join("; "))
+        parts.extend(self.obstacles.iter().cloned());
+        parts.extend(self.warnings.iter().take(WARNINGS).map(Phrase::from));
+        parts.extend((more > 0).then(|| phrase!("and {more} more")));
+        Finding::new("", state.max(least), Phrase::join(parts, "; "))
     }
 
     /// One reason of each kind comes first, so that many slices do not hide another expectation.
-    fn reasons(&self) -> Vec<String> {
+    fn reasons(&self) -> Vec<Phrase> {
         let mut kinds = BTreeSet::new();
         let bad = self.findings.iter().filter(|finding| finding.state != State::Passed);
         let (first, further): (Vec<_>, Vec<_>) =
             bad.partition(|finding| kinds.insert(finding.statistic.clone()));
         let reason = |finding: &Finding| {
-            let detail = finding.detail.as_deref().unwrap_or_default();
+            let detail = finding.detail.clone().unwrap_or_default();
             match finding.column.as_str() {
-                ALL_ROWS | APPROVAL | DEFINITIONS | USES | WITHDRAWN => detail.to_owned(),
-                slice => format!("in {slice}, {detail}"),
+                ALL_ROWS | APPROVAL | DEFINITIONS | USES | WITHDRAWN => detail,
+                slice => phrase!("in {slice}, {detail}"; detail = detail),
             }
         };
         self.obstacles.iter().cloned().chain(first.into_iter().chain(further).map(reason)).collect()
@@ -514,6 +544,8 @@ impl Judgement {
 
 /// Reads a report that was recorded at a time, and why the version was promoted despite it. `None` if it was erased.
 pub fn recorded_report(project: &Name, at: TimestampUs, text: &str) -> Option<(CheckResult, Option<String>)> {
-    let Recorded { check, summary, despite, findings } = serde_json::from_str(text).ok()?;
+    let Recorded { check, summary, despite, findings, actions } = serde_json::from_str(text).ok()?;
+    let restore = |finding: Finding| finding.with_stored_actions(actions.as_deref());
+    let (summary, findings) = (restore(summary), findings.into_iter().map(restore).collect());
     Some((CheckResult { findings, ..CheckResult::new(project, check, at, summary) }, despite))
 }

@@ -28,7 +28,7 @@ use lineate_state::{
     meta::{DatasetState, Meta, ModelState},
 };
 use lineate_statistics::reference::Bar;
-use lineate_types::{DurationUs, Name, ServiceDefinition, TimestampUs};
+use lineate_types::{Action, DurationUs, Name, ServiceDefinition, TimestampUs, phrase};
 
 pub use self::outputs::{OutputSeries, Outputs};
 pub(crate) use self::{baseline::Baselines, logged::Redefinitions};
@@ -97,7 +97,8 @@ pub(crate) async fn run(
         result.summary = match at < present.now {
             true => Finding::new("", State::Unknown, format!("no version had the alias at {at}")),
             false => {
-                let why = format!("{NO_VERSION}; `lineate model promote {model}@vN {alias}` gives it to one");
+                let promote = Action::promote(format!("{model}@vN"), alias);
+                let why = phrase!("{NO_VERSION}; {promote} gives it to one"; promote = promote);
                 Finding::new("", State::Unknown, why).with_code(FindingCode::NoVersion)
             }
         };
@@ -145,7 +146,9 @@ pub(crate) async fn run(
     if let Some(detail) = &mut result.summary.detail
         && result.findings.iter().all(|finding| finding.cause.is_none())
     {
-        detail.extend(skew.remarks.iter().chain(&caveats).map(|caveat| format!("; {caveat}")));
+        for caveat in skew.remarks.iter().chain(&caveats) {
+            detail.push(format!("; {caveat}"));
+        }
     }
     Ok(())
 }
@@ -168,9 +171,9 @@ pub(crate) fn discard_if_moved(meta: &Meta, monitor: &Monitor, result: &mut Chec
     }
     let why = match &live {
         Some(title) => {
-            format!("{title} got the alias after the last check; run `lineate check` to check it")
+            phrase!("{title} got the alias after the last check; run {check} to check it"; check = Action::command_check())
         }
-        None => NO_VERSION.to_owned(),
+        None => NO_VERSION.into(),
     };
     result.summary = Finding::new("", State::Unknown, why);
     result.since = None;

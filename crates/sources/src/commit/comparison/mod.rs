@@ -22,7 +22,9 @@ use lineate_node::{
 use lineate_replica::read::{WantedRows, WantedVersions};
 use lineate_segment::{schema::ViewSchema, segment::TimeRange};
 use lineate_state::catalog::sources::{Origin, is_timed_by_source, name_in_data};
-use lineate_types::{DurationUs, TimestampUs, VersionedName, ViewDefinition, limits};
+use lineate_types::{
+    Action, DurationUs, Problem, TimestampUs, VersionedName, ViewDefinition, limits, phrase,
+};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::digests::RejectedKeys;
@@ -135,11 +137,13 @@ impl SourceWriter<'_> {
         if !has_past || has_rows {
             return Ok(());
         }
-        Err(Error::Invalid(format!(
-            "{view} is empty, and a comparison would give today's rows to earlier labels; run `lineate fill {0}` to keep the past, or \
-             `lineate source resume {0} --accept-gap` and then `lineate source replay {0}` to start from today's rows",
-            view.name
-        )))
+        Err(Problem::invalid(phrase!(
+            "{view} is empty, and a comparison would give today's rows to earlier labels; run {fill} to keep the past, or {accept} and \
+             then {replay} to start from today's rows";
+            fill = Action::fill(&view.name),
+            accept = Action::accept_gap(&view.name),
+            replay = Action::replay_source(&view.name)
+        )).into())
     }
 
     /// Compares a table with each version that gets rows. Commits nothing.
@@ -171,9 +175,7 @@ impl SourceWriter<'_> {
         for (position, receiver) in self.targets.receivers.iter().enumerate() {
             let view = &receiver.view;
             if how.deletes && view.keys != newest.keys {
-                return Err(Error::Invalid(format!(
-                    "{view} has other keys than the newest version; `lineate retire view:{view}` ends its use"
-                )));
+                return Err(other_keys(view));
             }
             let (digester, kept_for) = {
                 let meta = self.node.meta().read();
@@ -304,4 +306,13 @@ impl SourceWriter<'_> {
         }
         periods.into_iter().flatten().map(|period| period.0 / 2).min().map(DurationUs)
     }
+}
+
+/// The refusal to delete rows of a version that has other keys than the newest one.
+pub(super) fn other_keys(view: &ViewDefinition) -> Error {
+    let retire = Action::retire(format!("view:{view}"));
+    Problem::invalid(
+        phrase!("{view} has other keys than the newest version; {retire} ends its use"; retire = retire),
+    )
+    .into()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_state::catalog::Catalog;
 use lineate_training::{RowLoss, SkewCause};
-use lineate_types::{DurationUs, MatchMode, ViewDefinition};
+use lineate_types::{Action, DurationUs, MatchMode, Phrase, ViewDefinition, phrase};
 
 use super::{TrainedService, sample::ServiceSample};
 use crate::{Finding, LogPosition, State};
@@ -98,12 +98,12 @@ impl FeatureSkew {
         let compared = self.compared();
         let share = (compared > 0).then(|| self.differing as f64 / compared as f64);
         let mut parts = vec![match share {
-            Some(_) => format!("training differs from {} of {compared} sampled predictions", self.differing),
-            None => "no sampled prediction can be compared".to_owned(),
+            Some(_) => phrase!("training differs from {} of {compared} sampled predictions", self.differing),
+            None => "no sampled prediction can be compared".into(),
         }];
         parts.extend(self.causes(catalog, trained));
         parts.extend(
-            self.apart.iter().map(|(fate, count)| format!("{count} with {fate} rows are counted apart")),
+            self.apart.iter().map(|(fate, count)| phrase!("{count} with {fate} rows are counted apart")),
         );
         let (example, position) = self.example.clone().unzip();
         parts.extend(position.map(LogPosition::words));
@@ -118,11 +118,11 @@ impl FeatureSkew {
             limit,
             example,
             example_row: position,
-            ..Finding::new(name, state, parts.join("; "))
+            ..Finding::new(name, state, Phrase::join(parts, "; "))
         })
     }
 
-    fn causes(&self, catalog: &Catalog, trained: &TrainedService) -> Vec<String> {
+    fn causes(&self, catalog: &Catalog, trained: &TrainedService) -> Vec<Phrase> {
         let mut causes = Vec::new();
         for (position, plan) in trained.plan.views.iter().enumerate() {
             // The times of aggregates are those of their events.
@@ -135,35 +135,37 @@ impl FeatureSkew {
                 causes.push(late_rows(view, is_own, delays.clone()));
             }
             if self.corrected.contains(&position) {
-                causes.push(format!("corrections of `{}` count from before they were made", view.name));
+                causes.push(phrase!("corrections of `{}` count from before they were made", view.name));
             }
         }
         causes.dedup();
         // In this mode, no `created_time` would help.
         if trained.mode == Some(MatchMode::Event) && self.differing > 0 && self.other_causes.is_empty() {
-            causes.push("the training set has the mode `event`, which ignores created times".to_owned());
+            causes.push("the training set has the mode `event`, which ignores created times".into());
         }
-        causes.extend(self.other_causes.iter().cloned());
+        causes.extend(self.other_causes.iter().map(Phrase::from));
         causes
     }
 }
 
 /// Says how late the rows of a view are, and what would end their skew. `is_own` is false if another project defines their times.
-fn late_rows(view: &ViewDefinition, is_own: bool, delays: Vec<i64>) -> String {
+fn late_rows(view: &ViewDefinition, is_own: bool, delays: Vec<i64>) -> Phrase {
     let ViewDefinition { name, event_time, created_time, .. } = view;
     let (usual, covering) = usual_delay(delays);
     if view.derived().is_some() {
-        return format!("late refreshes of `{name}` usually come {usual} after the time that they are for");
+        return phrase!("late refreshes of `{name}` usually come {usual} after the time that they are for");
     }
     let advice = match created_time {
-        _ if !is_own => "so tell their owner, or create the training set with `--mode served`".to_owned(),
+        _ if !is_own => {
+            phrase!("so tell their owner, or create the training set with {mode}"; mode = Action::mode("served"))
+        }
         // A fixed delay in the place of a column would also hide the rows that come in time.
         Some(column) if view.known_after().is_none() => {
-            format!("later than their `{column}` says, so write the time of arrival there")
+            phrase!("later than their `{column}` says, so write the time of arrival there")
         }
-        _ => format!("which `created_time: {event_time} + {covering}` would match"),
+        _ => phrase!("which `created_time: {event_time} + {covering}` would match"),
     };
-    format!("late rows of `{name}` usually arrive after {usual}, {advice}")
+    phrase!("late rows of `{name}` usually arrive after {usual}, {advice}"; advice = advice)
 }
 
 /// The median in a unit that suits it: rounded, and rounded up. A created time before the arrival would leave skew.

@@ -38,7 +38,7 @@ fn sources(session: &Session) -> Result<Vec<Row>> {
             status.behind,
             status.lag.map(|lag| lag.0 as f64 / 1e6),
             status.rejected,
-            status.error,
+            status.error.as_deref().map(str::to_owned),
         ]
     });
     Ok(rows.collect())
