@@ -7,7 +7,7 @@ use lineate_proto::v1::{
     evaluate_model_event::Event,
 };
 use lineate_state::{
-    catalog::watches::{ApprovalCheck, DefinedWatch, Gate, Watch, name_approver},
+    catalog::watches::{ApprovalCheck, Gate, Watch},
     meta::{EvaluationState, ModelState},
 };
 use lineate_types::{AccessRole, Action, ErrorKind, Hash, Name, Phrase, Problem, phrase};
@@ -81,8 +81,7 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
         if let Some(gate) = monitor.gate.as_ref().filter(|_| monitor.model == model.draft.name) {
             app.record_scan(crate::reads::Action::Query, &defined.project, &super::title(defined)).await?;
             let trial = try_one(app, model.clone(), monitor.alias.clone(), gate.clone(), None).await?;
-            let result = super::with_definition(message(trial.result), defined);
-            results.push(with_approvers(app, result, defined).await?);
+            results.push(super::with_definition(app, message(trial.result), defined).await?);
         }
     }
     if results.is_empty() {
@@ -94,26 +93,6 @@ pub(super) async fn try_all(app: &App, model: &str) -> Result<CheckReport> {
         return Err(Problem::new(ErrorKind::NotFound, why).into());
     }
     Ok(CheckReport { results })
-}
-
-/// Puts the names of a gate's approvers into the definition of a result.
-pub(super) async fn with_approvers(
-    app: &App,
-    mut result: CheckResult,
-    defined: &DefinedWatch,
-) -> Result<CheckResult> {
-    let Watch::Monitor(monitor) = &defined.watch else { return Ok(result) };
-    if monitor.gate.as_ref().is_none_or(|gate| gate.approvers.is_none()) {
-        return Ok(result);
-    }
-    let node = app.node().clone();
-    blocking(move || {
-        for line in &mut result.definition {
-            name_approver(line, |agent| node.texts().shown_text(Commitment(agent)));
-        }
-        Ok(result)
-    })
-    .await
 }
 
 async fn try_one(

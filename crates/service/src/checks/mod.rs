@@ -7,6 +7,7 @@ mod system;
 
 use std::collections::BTreeSet;
 
+use lineate_ledger::Commitment;
 use lineate_node::api::{OnProgress, Progress};
 use lineate_proto::v1::{
     self, CheckFinding, CheckReport, ListChecksRequest, RunChecksEvent, RunChecksRequest,
@@ -21,7 +22,7 @@ pub use self::{
     system::overdue_erasures,
 };
 use crate::{
-    App, Error, Result, catalog,
+    App, Error, Result, blocking, catalog,
     messages::parse,
     reads::Action,
     streams::{Events, work},
@@ -75,7 +76,7 @@ async fn run_selected(app: &App, request: RunChecksRequest, progress: OnProgress
                 }
             }
         }
-        results.push(gates::with_approvers(app, with_definition(message(result), defined), defined).await?);
+        results.push(with_definition(app, message(result), defined).await?);
     }
     if request.node.is_empty() && at.is_none() {
         results.extend(system::failures(app, &request.project).await?);
@@ -160,7 +161,7 @@ pub async fn list(app: &App, request: &ListChecksRequest) -> Result<CheckReport>
                 let summary = Some(CheckFinding { state, detail, ..CheckFinding::default() });
                 v1::CheckResult { project: project.to_string(), check, summary, ..v1::CheckResult::default() }
             });
-            results.push(gates::with_approvers(app, with_definition(result, defined), defined).await?);
+            results.push(with_definition(app, result, defined).await?);
         }
         results.extend(last.into_iter().map(message));
     }
@@ -257,8 +258,16 @@ async fn store(app: &App) -> Store {
     Store { node: app.node().clone(), engine: app.sql_engine().await.ok().cloned() }
 }
 
-fn with_definition(result: v1::CheckResult, defined: &DefinedWatch) -> v1::CheckResult {
-    v1::CheckResult { record: defined.record.to_string(), definition: defined.watch.lines(), ..result }
+async fn with_definition(
+    app: &App,
+    result: v1::CheckResult,
+    defined: &DefinedWatch,
+) -> Result<v1::CheckResult> {
+    // The names of approvers are read from disk.
+    let (node, watch) = (app.node().clone(), defined.watch.clone());
+    let definition =
+        blocking(move || Ok(watch.lines(|agent| node.texts().shown_text(Commitment(agent))))).await?;
+    Ok(v1::CheckResult { record: defined.record.to_string(), definition, ..result })
 }
 
 fn message(result: CheckResult) -> v1::CheckResult {

@@ -25,8 +25,6 @@ pub const FROM_RULES: &str = "lineate:rules";
 pub const RESULTS: &str = "check_results";
 /// The features that it only has if it was defined at level 20 or later. Without them, its details must say the same in words.
 pub const CODED_RESULT_FEATURES: [&str; 3] = ["code", "example_row", "actions"];
-/// What comes before an approver in the [lines](Watch::lines) of a monitor.
-const APPROVER: &str = "gate approver: ";
 
 /// Something that watches.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -245,8 +243,39 @@ impl Watch {
         Some((alias, gate.approvers.as_deref()?))
     }
 
-    /// What it says, a line for each setting. An approver is its agent here, since these lines are recorded.
-    pub fn lines(&self) -> Vec<String> {
+    /// What it says, a line for each setting and for each approver. `name_of` tells how to show the agent of an approver.
+    pub fn lines(&self, name_of: impl Fn(Hash) -> String) -> Vec<String> {
+        self.lines_beyond(None, name_of)
+    }
+
+    /// What a plan shows about a change: all [lines](Self::lines) of a new watch, or those that differ, each with a mark.
+    pub fn differences(
+        before: Option<&Self>,
+        after: Option<&Self>,
+        name_of: impl Fn(Hash) -> String,
+    ) -> Vec<String> {
+        let added = after.map(|after| after.lines_beyond(before, &name_of)).unwrap_or_default();
+        let Some(before) = before else { return added };
+        let removed = before.lines_beyond(after, &name_of).into_iter().map(|line| format!("- {line}"));
+        removed.chain(added.into_iter().map(|line| format!("+ {line}"))).collect()
+    }
+
+    /// The lines that another watch lacks. Approvers are compared by their agents, since all erased names read the same.
+    fn lines_beyond(&self, other: Option<&Self>, name_of: impl Fn(Hash) -> String) -> Vec<String> {
+        let other_settings = other.map(Self::settings).unwrap_or_default();
+        let other_agents = other.map(Self::agents).unwrap_or_default();
+        let settings = self.settings().into_iter().filter(|line| !other_settings.contains(line));
+        let agents = self.agents().iter().filter(|agent| !other_agents.contains(agent));
+        settings.chain(agents.map(|agent| format!("gate approver: {}", name_of(*agent)))).collect()
+    }
+
+    /// The agents of its approvers.
+    fn agents(&self) -> &[Hash] {
+        self.approvers().map(|(_, agents)| agents).unwrap_or_default()
+    }
+
+    /// A line for each setting but the approvers.
+    fn settings(&self) -> Vec<String> {
         let list = |key: &str, items: Vec<String>| {
             (!items.is_empty()).then(|| format!("{key}: {}", items.join(", ")))
         };
@@ -293,7 +322,7 @@ impl Watch {
                     uses,
                     group,
                     split,
-                    approvers,
+                    approvers: _,
                 }) = &monitor.gate
                 {
                     lines.extend([
@@ -304,7 +333,6 @@ impl Watch {
                         list("gate slices", slices.clone()),
                         uses.map(|uses| format!("gate uses: {uses}")),
                     ]);
-                    lines.extend(approvers.iter().flatten().map(|agent| Some(format!("{APPROVER}{agent}"))));
                 }
                 lines.into_iter().flatten().collect()
             }
@@ -313,21 +341,12 @@ impl Watch {
 }
 
 impl WatchChange {
-    /// The text of its record.
+    /// The text of its record. An approver is its agent here, since a name must be erasable.
     pub fn description(&self) -> String {
         match &self.watch {
-            Some(watch) => format!("{}: {}", self.name, watch.lines().join("; ")),
+            Some(watch) => format!("{}: {}", self.name, watch.lines(|agent| agent.to_string()).join("; ")),
             None => format!("{} is not watched any more", self.name),
         }
-    }
-}
-
-/// If one of the [lines](Watch::lines) of a monitor has an approver, replaces its agent by its name.
-pub fn name_approver(line: &mut String, name_of: impl FnOnce(Hash) -> String) {
-    let Some((before, agent)) = line.split_once(APPROVER) else { return };
-    // A plan marks the lines that differ.
-    if let ("" | "+ " | "- ", Ok(agent)) = (before, agent.parse::<Hash>()) {
-        *line = format!("{before}{APPROVER}{}", name_of(agent));
     }
 }
 

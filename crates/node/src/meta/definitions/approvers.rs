@@ -5,9 +5,9 @@ use std::{borrow::Cow, collections::BTreeSet};
 use lineate_ledger::Commitment;
 use lineate_replica::Replica;
 use lineate_state::catalog::{
-    Change, Resolved,
+    Catalog, Plan, Resolved,
     authored::{self, Definitions},
-    watches::{Monitor, Watch, name_approver},
+    watches::{Monitor, Watch},
 };
 use lineate_types::{Hash, Principal};
 
@@ -29,12 +29,14 @@ pub(super) fn with_agents<'f>(replica: &Replica, file: &'f Definitions) -> Resul
     Ok(Cow::Owned(file))
 }
 
-/// Puts the names of approvers into the changes of a plan. `file` has their agents. Blocks.
-pub(super) fn describe(replica: &Replica, file: &Definitions, changes: &mut [Change]) {
-    for change in changes.iter_mut().filter(|change| change.what == "monitor") {
-        let Some(monitor) = file.monitors.iter().find(|monitor| monitor.model == change.name) else {
-            continue;
-        };
+/// Describes the changes of monitors with the names of their approvers. `file` has their agents, and `catalog` is the one before. Blocks.
+pub(super) fn describe(replica: &Replica, catalog: &Catalog, file: &Definitions, plan: &mut Plan) {
+    for planned in plan.resolved.watches.iter().flatten() {
+        let Some(Watch::Monitor(Monitor { model, alias, .. })) = &planned.watch else { continue };
+        let title = format!("{model}@{alias}");
+        let monitor = file.monitors.iter().find(|monitor| monitor.model == title);
+        let change = plan.changes.iter_mut().find(|change| change.what == "monitor" && change.name == title);
+        let Some((monitor, change)) = monitor.zip(change) else { continue };
         let listed: Vec<(Hash, &str)> = monitor
             .gate
             .iter()
@@ -44,7 +46,8 @@ pub(super) fn describe(replica: &Replica, file: &Definitions, changes: &mut [Cha
             Some((_, name)) => (*name).to_owned(),
             None => replica.shown_text(Commitment(agent)),
         };
-        change.details.iter_mut().for_each(|line| name_approver(line, name_of));
+        let before = catalog.watch(&planned.project, &planned.name).map(|defined| &defined.watch);
+        change.details = Watch::differences(before, planned.watch.as_ref(), name_of);
     }
 }
 

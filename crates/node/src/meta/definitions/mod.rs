@@ -332,7 +332,7 @@ fn planned(
     let catalog = replica.meta().catalog().clone();
     let with_agents = approvers::with_agents(replica, file)?;
     let mut plan = catalog.plan_revising(&with_agents, &engine::Engine(replica.expressions), revising)?;
-    approvers::describe(replica, &with_agents, &mut plan.changes);
+    approvers::describe(replica, &catalog, &with_agents, &mut plan);
     guard(&catalog, &plan)?;
     identity::check_logs(&catalog, file, &plan)?;
     let of_views = plan.changes.iter_mut().filter(|change| change.what == "view");

@@ -86,16 +86,10 @@ impl Planner<'_> {
         if present == watch.as_ref() {
             return (ChangeKind::Unchanged, Vec::new());
         }
-        let [before, after] =
-            [present, watch.as_ref()].map(|watch| watch.map(Watch::lines).unwrap_or_default());
+        let details = Watch::differences(present, watch.as_ref(), |agent| agent.to_string());
         let change = WatchChange { project: self.project.clone(), name, watch, note: None };
         self.resolved.watches.get_or_insert_default().push(change);
-        if present.is_none() {
-            return (ChangeKind::New, after);
-        }
-        let removed = before.iter().filter(|line| !after.contains(line)).map(|line| format!("- {line}"));
-        let added = after.iter().filter(|line| !before.contains(line)).map(|line| format!("+ {line}"));
-        (ChangeKind::Changed, removed.chain(added).collect())
+        (if present.is_none() { ChangeKind::New } else { ChangeKind::Changed }, details)
     }
 
     fn view_watch(&mut self, authored: &authored::View) -> Result<(), Error> {
