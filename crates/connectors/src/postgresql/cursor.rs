@@ -81,8 +81,8 @@ impl Cursor<'_> {
                 position.table = opened.id.clone();
             } else if !position.table.is_same(&opened.id) {
                 return Err(Failure::Stop(phrase!(
-                    "table {} was recreated or is in another database now, so the position may not fit its rows; {accept} reads it from its \
-                     start, but only a source with `compare` deletes the rows that it no longer has",
+                    "table {} was recreated or is in another database now, so the position may not fit its rows; {accept} reads it \
+                     from its start, but only a source with `compare` deletes the rows that it no longer has",
                     self.table;
                     accept = tables::accept_gap(self.request)
                 )));
