@@ -18,6 +18,7 @@ pub(crate) use self::search::MessageSearch;
 use super::{ForeignKey, SecondKey, event_copies, prediction_logs};
 
 /// The error of the row that stands for a rejected message once its full row is erased. It is not searched, so that row stays.
+/// `read_stored_text` must know these words.
 pub const ERASED_MESSAGE: &str = "its error and payload were erased";
 /// Takes the place of [`ERASED_MESSAGE`] from level 14 on, since the history shows that row before any erasure.
 pub const PLACEHOLDER_MESSAGE: &str = "a placeholder, which replaces the message once that is erased";

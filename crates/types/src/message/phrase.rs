@@ -45,7 +45,7 @@ impl Phrase {
         Self { text: text.into(), actions: named.into() }
     }
 
-    /// Reads a text that was stored without its actions, such as the result of a check or the error of a source.
+    /// Reads a text that was stored without its actions, as all were below level 20.
     pub fn from_stored(text: &str) -> Self {
         let actions = read_stored_text(text).into_iter().filter_map(|meaning| match meaning {
             StoredMeaning::Advice(action) => Some(action),

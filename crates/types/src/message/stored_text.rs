@@ -23,6 +23,8 @@ pub enum StoredMeaning {
     LostKeySchema,
     /// A retry has not found a rejected file.
     LostFile,
+    /// It is the whole error of the row that stands for a rejected message once that is erased. So it quotes nothing.
+    Placeholder,
 
     /// No version had the alias that a monitor watches.
     NoVersion,
@@ -53,6 +55,10 @@ const BEGINNINGS: [(&str, StoredMeaning); 8] = [
     ("earlier rows were rewritten by the remaining rows of ", StoredMeaning::RemovedRows),
 ];
 
+/// These must be the whole text, since anything after them could be a value of a row.
+const PLACEHOLDERS: [&str; 2] =
+    ["its error and payload were erased", "a placeholder, which replaces the message once that is erased"];
+
 /// All that a stored text says. A caller looks only for the meanings that its kind of record can have.
 pub fn read_stored_text(text: &str) -> Vec<StoredMeaning> {
     let mut meanings: Vec<_> = text.split('`').filter_map(Action::parse).map(StoredMeaning::Advice).collect();
@@ -60,6 +66,9 @@ pub fn read_stored_text(text: &str) -> Vec<StoredMeaning> {
         if text.starts_with(words) {
             meanings.push(meaning);
         }
+    }
+    if PLACEHOLDERS.contains(&text) {
+        meanings.push(StoredMeaning::Placeholder);
     }
     if text.ends_with(" [plain key]") {
         meanings.push(StoredMeaning::PlainKey);

@@ -7,9 +7,9 @@ use arrow::{
     compute::{cast, is_not_null, nullif},
     datatypes::{DataType as ArrowType, FieldRef},
 };
-use lineate_types::{EntityKey, KEY_FORMAT_VERSION, KeyType, KeyValue};
+use lineate_types::{EntityKey, KEY_FORMAT_VERSION, KeyType, KeyValue, StoredMeaning, read_stored_text};
 
-use super::{ERASED_MESSAGE, PLACEHOLDER_MESSAGE, pieces::pieces_of, values::visit_values};
+use super::{pieces::pieces_of, values::visit_values};
 use crate::foreign_keys::ForeignKey;
 
 /// The most keys that are listed for one message.
@@ -77,11 +77,15 @@ impl MessageSearch {
                 columns.push(column.as_binary::<i64>().clone());
             }
         }
-        let fixed_errors = [ERASED_MESSAGE.as_bytes(), PLACEHOLDER_MESSAGE.as_bytes()];
+        // A copy of the rows can lack the column `code`, and can have the error under any name. So only the content shows a placeholder.
+        let is_placeholder = |content: &[u8]| {
+            str::from_utf8(content)
+                .is_ok_and(|text| read_stored_text(text).contains(&StoredMeaning::Placeholder))
+        };
         for row in 0..rows.num_rows() {
             let contents =
                 columns.iter().filter(|column| column.is_valid(row)).map(|column| column.value(row));
-            let contents: Vec<&[u8]> = contents.filter(|content| !fixed_errors.contains(content)).collect();
+            let contents: Vec<&[u8]> = contents.filter(|content| !is_placeholder(content)).collect();
             self.visit_message(&contents, &mut |key| visit(row, key));
         }
         Ok(())
@@ -147,6 +151,7 @@ mod tests {
     use lineate_types::TimestampUs;
 
     use super::*;
+    use crate::{ERASED_MESSAGE, PLACEHOLDER_MESSAGE};
 
     #[derive(Debug, PartialEq, Eq)]
     enum Found {
