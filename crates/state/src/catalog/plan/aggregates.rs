@@ -1,8 +1,8 @@
 //! Plans a view of aggregates, and the copies of events that such views read.
 
 use lineate_types::{
-    Action, Aggregate, Aggregates, Computation, DataType, EntityDefinition, HistoryId, KeyColumn, NameError,
-    NodeKind, Problem, Revision, VersionedName, ViewDefinition, Zone, limits, phrase,
+    Action, Aggregate, Aggregates, Computation, DataType, EntityDefinition, Feature, HistoryId, KeyColumn,
+    Name, NameError, NodeKind, Problem, Revision, VersionedName, ViewDefinition, Zone, limits, phrase,
 };
 
 use super::{ChangeKind, Planner, check_limit, check_unique, summary};
@@ -40,7 +40,11 @@ impl Planner<'_> {
         let fixed =
             entity.keys.iter().map(|key| &key.name).chain([&events.event_time]).chain(&events.created_time);
         check_unique("column", fixed.chain(features.iter().map(|feature| &feature.name)))?;
-        self.check_retention(&events, &functions)?;
+        let unchanged = self.unchanged_windows(&authored.name, &entity.name, &events, &features, &functions);
+        match unchanged {
+            Some(windows) => functions = windows,
+            None => self.check_retention(&events, &functions)?,
+        }
         let about_steps =
             self.review_steps(&authored.name, self.newest_of(&events), &features, &functions)?;
         self.note(NodeKind::View, &authored.name, &authored.owner, &authored.description, &authored.tags);
@@ -81,6 +85,33 @@ impl Planner<'_> {
         self.add_aggregates(view, &events, has_new_copy);
         self.warn(about_steps);
         Ok(())
+    }
+
+    /// The stored windows of a view, if a file states just what the view has, over the same version of its events.
+    ///
+    /// An earlier file may have given the events another zone or a shorter retention, and left this view as it was. Stating it again, as
+    /// an export does, must not move its steps or be refused. If this file changes the events, the view is checked against them.
+    fn unchanged_windows(
+        &self,
+        view: &Name,
+        entity: &Name,
+        events: &ViewDefinition,
+        features: &[Feature],
+        windows: &[Aggregate],
+    ) -> Option<Vec<Aggregate>> {
+        let present = self.catalog.view_versions(&self.project, view).pop()?;
+        let stored = present.aggregates()?;
+        let are_events_unchanged = self.before.view_by_id(self.newest_of(events).id).is_some();
+        let is_same_window = |(stored, stated): (&Aggregate, &Aggregate)| {
+            *stored == Aggregate { step_zone: stored.step_zone, ..stated.clone() }
+        };
+        let is_unchanged = are_events_unchanged
+            && stored.events == events.id
+            && present.entity == *entity
+            && present.revision == self.revision_of(view)
+            && present.features == features
+            && stored.features.iter().zip(windows).all(is_same_window);
+        is_unchanged.then(|| stored.features.clone())
     }
 
     /// Gives the copies of a history the columns that a new version of its view has added.

@@ -88,8 +88,9 @@ impl Planner<'_> {
             let kept = aggregates_of(view).find(|aggregate| has_other_steps(aggregate, zone));
             if let Some(kept) = kept.filter(|_| view.revision.steps_follow_calendar()) {
                 warnings.push(doubt(format!(
-                    "{view} keeps the days of {}; apply it and its services again for those of {zone}",
-                    kept.step_zone.unwrap_or(Zone::UTC)
+                    "{view} keeps the days of {}; for those of {zone}, apply it and its services again, over the newest version of `{}`",
+                    kept.step_zone.unwrap_or(Zone::UTC),
+                    events.name
                 )));
             }
         }
