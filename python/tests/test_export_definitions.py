@@ -73,6 +73,28 @@ def test_an_export_lacks_erased_texts_and_retired_services(place):
     assert_changes_nothing(place, exported)
 
 
+def test_aggregates_stay_as_they_are_after_a_change_of_their_events(place):
+    sales = {"name": "sales", "entity": "customer", "event_time": "at", "identity": "row"}
+    sales["features"] = [{"name": "amount", "type": "int64"}]
+    spent = {"name": "spent", "sum": "amount", "over": ["30d"], "step": "1d"}
+    stats = {"name": "stats", "entity": "customer", "events": "sales", "aggregates": [spent]}
+    apply(place, {"project": "shop", "entities": yaml.safe_load(SMALL)["entities"], "views": [sales, stats]})
+    for change in ({"files": {"time_zone": "Europe/Berlin"}}, {"retention": "7d"}):
+        apply(place, {"project": "shop", "views": [sales | change]})
+        assert_changes_nothing(place, export(place))
+
+
+def test_a_gate_keeps_an_erased_approver_until_its_approvers_change(place):
+    gate = {"test": "holdout@v1", "label": "bad", "expect": ["auc >= 0.7"], "approvers": ["ada", "zoe"]}
+    apply(place, SMALL)
+    apply(place, {"project": "shop", "monitors": [{"model": "churn@production", "gate": gate}]})
+    place.json("erase", "agent:zoe", "--what", "principal", "--yes")
+    exported = export(place)
+    assert "(erased)" in exported and "zoe" not in exported, exported
+    assert_changes_nothing(place, exported)
+    assert "cannot be an approver" in place.refused("apply", "-", stdin=exported.replace("ada", "bob"))
+
+
 def test_inputs_must_be_versions_that_the_query_reads(place):
     apply(place, SMALL)
     view = {"name": "doubled", "entity": "customer", "sql": "SELECT id, 2 * amount AS twice FROM sales"}

@@ -9,17 +9,23 @@ use lineate_state::catalog::{
     authored::{self, Definitions},
     watches::{Monitor, Watch},
 };
-use lineate_types::{Hash, Principal};
+use lineate_types::{Hash, Name, Principal};
 
 use crate::Result;
 
 /// Returns the file with the agents of those approvers that have one. Planning creates none. Blocks.
-pub(super) fn with_agents<'f>(replica: &Replica, file: &'f Definitions) -> Result<Cow<'f, Definitions>> {
+pub(super) fn with_agents<'f>(
+    replica: &Replica,
+    catalog: &Catalog,
+    file: &'f Definitions,
+) -> Result<Cow<'f, Definitions>> {
     if file.monitors.iter().all(|monitor| names(monitor).is_empty()) {
         return Ok(Cow::Borrowed(file));
     }
     let mut file = file.clone();
-    for gate in file.monitors.iter_mut().filter_map(|monitor| monitor.gate.as_mut()) {
+    for monitor in &mut file.monitors {
+        let Some(gate) = &mut monitor.gate else { continue };
+        gate.kept_agents = kept_agents(replica, catalog, &file.project, &monitor.model, gate);
         for name in gate.approvers.iter().flatten() {
             if let Some(agent) = replica.agent(&Principal(name.clone()))? {
                 gate.agents.insert(name.clone(), agent);
@@ -27,6 +33,22 @@ pub(super) fn with_agents<'f>(replica: &Replica, file: &'f Definitions) -> Resul
         }
     }
     Ok(Cow::Owned(file))
+}
+
+/// The agents of the stored gate of `model`, if a file lists just their names, and the marks of those that cannot be read. Blocks.
+fn kept_agents(
+    replica: &Replica,
+    catalog: &Catalog,
+    project: &Name,
+    model: &str,
+    listed: &authored::Gate,
+) -> Option<Vec<Hash>> {
+    let defined = catalog.watch(project, &format!("model:{model}"))?;
+    let Watch::Monitor(Monitor { gate: Some(stored), .. }) = &defined.watch else { return None };
+    let agents = stored.approvers.as_ref()?;
+    let shown: Vec<String> = agents.iter().map(|agent| replica.shown_text(Commitment(*agent))).collect();
+    let shown: BTreeSet<&str> = shown.iter().map(String::as_str).collect();
+    (shown == listed.approver_names()).then(|| agents.clone())
 }
 
 /// Describes the changes of monitors with the names of their approvers. `file` has their agents, and `catalog` is the one before. Blocks.
@@ -62,7 +84,10 @@ pub(super) async fn register(replica: &Replica, file: &Definitions, resolved: &m
         let listed: Vec<Principal> =
             monitor.into_iter().flat_map(names).map(|name| Principal(name.to_owned())).collect();
         for (agent, name) in gate.approvers.as_deref_mut().unwrap_or_default().iter_mut().zip(&listed) {
-            *agent = replica.commands.agent(name).await?;
+            // Other agents exist already. If the gate keeps an erased one, they are not in the order of the names.
+            if *agent == authored::Gate::stand_in(&name.0) {
+                *agent = replica.commands.agent(name).await?;
+            }
         }
     }
     Ok(())

@@ -330,7 +330,7 @@ fn planned(
 ) -> Result<Planned> {
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
-    let with_agents = approvers::with_agents(replica, file)?;
+    let with_agents = approvers::with_agents(replica, &catalog, file)?;
     let mut plan = catalog.plan_revising(&with_agents, &engine::Engine(replica.expressions), revising)?;
     approvers::describe(replica, &catalog, &with_agents, &mut plan);
     guard(&catalog, &plan)?;

@@ -98,6 +98,9 @@ pub struct Gate {
     /// The agents of those approvers that have one, by name.
     #[serde(skip)]
     pub agents: BTreeMap<String, Hash>,
+    /// The agents of the stored gate, if `approvers` lists just these, as an export shows them. An erased name finds no agent.
+    #[serde(skip)]
+    pub kept_agents: Option<Vec<Hash>>,
 }
 
 impl Gate {
@@ -108,7 +111,12 @@ impl Gate {
 
     /// The agent of an approver. If it has none yet, a stand-in, which must be replaced before a plan is applied.
     pub fn agent_of(&self, name: &str) -> Hash {
-        self.agents.get(name).copied().unwrap_or_else(|| Hash::of(name.as_bytes()))
+        self.agents.get(name).copied().unwrap_or_else(|| Self::stand_in(name))
+    }
+
+    /// What a plan has for an approver without an agent.
+    pub fn stand_in(name: &str) -> Hash {
+        Hash::of(name.as_bytes())
     }
 }
 

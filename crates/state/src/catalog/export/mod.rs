@@ -39,8 +39,8 @@ pub trait RecordedTexts {
     /// The annotations of a view or service, without those that were erased or are damaged.
     fn annotations(&self, kind: NodeKind, project: &Name, name: &Name) -> Annotations;
 
-    /// The name of an approver. If it was erased, returns a mark that no plan accepts, because a file without that approver would change
-    /// who can open the gate.
+    /// The name of an approver. If it was erased, returns a mark, because a file without that approver would change the gate. A plan
+    /// accepts the mark only while the approvers stay the same.
     fn approver_name(&self, agent: Hash) -> String;
 }
 

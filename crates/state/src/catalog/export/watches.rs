@@ -44,5 +44,6 @@ fn authored_gate(gate: &Gate, texts: &dyn RecordedTexts) -> authored::Gate {
         approvers: approvers
             .map(|agents| agents.into_iter().map(|agent| texts.approver_name(agent)).collect()),
         agents: BTreeMap::new(),
+        kept_agents: None,
     }
 }

@@ -372,6 +372,9 @@ fn gate(authored: &authored::Gate) -> Result<Gate, Error> {
 
 /// The agents of the approvers of a gate, in the order of their names.
 fn approvers(gate: &authored::Gate) -> Result<Vec<Hash>, Error> {
+    if let Some(kept) = &gate.kept_agents {
+        return Ok(kept.clone());
+    }
     let names = gate.approver_names();
     if names.is_empty() {
         return Err(Error::Invalid(
