@@ -65,7 +65,8 @@ fn value_cell(value: &Value) -> Cell {
         Value::Object(fields) => {
             Cell::joined(fields.iter().map(|(name, value)| Cell::quiet(name).and(value_cell(value))), ", ")
         }
-        Value::String(text) => Cell::code(&words::cut(text, VALUE_CHARACTERS)),
+        Value::String(text) if !text.trim().is_empty() => Cell::code(&words::cut(text, VALUE_CHARACTERS)),
+        // A tab or an empty text only shows in the quotes of JSON.
         other => Cell::code(&other.to_string()),
     }
 }

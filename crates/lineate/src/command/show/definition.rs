@@ -176,7 +176,9 @@ fn setting_text(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Object(fields) => {
             let field = |(name, value): (&String, &Value)| {
-                format!("{name} {}", value.as_str().map_or_else(|| yaml::flow(value), str::to_owned))
+                // Without quotes, a tab would not show, and a comma would look like the end of the field.
+                let word = value.as_str().filter(|text| text.contains(char::is_alphanumeric));
+                format!("{name} {}", word.map_or_else(|| yaml::flow(value), str::to_owned))
             };
             fields.iter().map(field).collect::<Vec<_>>().join(", ")
         }
@@ -322,5 +324,12 @@ mod tests {
         assert_eq!(document["tags"]["tier"], "1");
         assert_eq!((&document["ttl"], &document["description"]), (&json!("3h"), &Value::Null));
         assert_eq!((&document["a_new_setting"], &document["unique_ids"]), (&json!(true), &json!(false)));
+    }
+
+    #[test]
+    fn a_setting_that_is_only_a_sign_gets_quotes() {
+        assert_eq!(setting_text(&json!({"separator": "\t"})), r#"separator "\t""#);
+        assert_eq!(setting_text(&json!({"separator": ","})), r#"separator ",""#);
+        assert_eq!(setting_text(&json!({"time_zone": "+01:00"})), "time_zone +01:00");
     }
 }
