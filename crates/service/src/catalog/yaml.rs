@@ -193,7 +193,7 @@ mod tests {
                     "a.yaml",
                     "project: p\nviews: [{name: v, entity: e, event_time: t, naive_times: Asia/Tokyo, features: []}]\n",
                 )],
-                "dt.tz_localize",
+                "set `time_zone` in the view's `files`",
             ),
             (
                 vec![file(

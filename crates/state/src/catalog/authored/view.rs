@@ -144,8 +144,8 @@ impl TryFrom<String> for NaiveTimes {
         match text.to_ascii_lowercase().as_str() {
             "utc" => Ok(Self::Utc),
             _ => Err(format!(
-                "naive_times can only be `utc`, and not `{text}`; give local times their zone before they are loaded, in pandas \
-                 `df[\"time\"] = df[\"time\"].dt.tz_localize(\"America/New_York\")`"
+                "naive_times can only be `utc`, and not `{text}`; for another zone, set `time_zone` in the \
+                 view's `files` instead"
             )),
         }
     }
