@@ -5,6 +5,7 @@ from pathlib import Path
 
 import lineate
 import pytest
+from program import Lineate
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 
@@ -49,3 +50,12 @@ def test_the_withdrawal_of_a_file_is_one_without_a_reason(opened: lineate.Store,
     assert limits(opened) == [10, None]
     with pytest.raises(lineate.InvalidError, match="mode known cannot answer"):
         limits(opened, between, "known")
+
+
+def test_a_replacement_with_some_of_the_files_is_not_reported_as_their_rest(place: Lineate) -> None:
+    place.json("apply", "-", stdin=DEFINITIONS)
+    files = [place.write(f"{card}.csv", f"id,at,n\n{card},2024-01-01T00:00:00Z,1\n") for card in (1, 2)]
+    place.json("ingest", "limits", *files)
+    report = place.json("ingest", "limits", files[0], "--replace", "load:l1", "--yes")
+
+    assert "other_files_stay" not in [notice["code"] for notice in report["withdrawal"]["notices"]]

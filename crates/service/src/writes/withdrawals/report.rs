@@ -43,6 +43,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let mut notices: Vec<Notice> =
         views.iter().filter_map(|view| removed_rows(app, view, withdrawal)).collect();
     let removed = removed_before(app);
+    let remaining = remaining_files(app, withdrawal)?;
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
@@ -61,7 +62,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let loads: Vec<(LoadId, &LoadState)> =
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(rewritten_rows(&meta, withdrawal));
-    notices.extend(remaining_files(&meta, withdrawal));
+    notices.extend(remaining);
     notices.extend(outdated_refreshes(&meta, &loads));
     notices.extend(views.iter().filter_map(|view| reread_rows(&meta, view)));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
@@ -182,25 +183,27 @@ pub(super) fn of_file(mut report: WithdrawalReport, file: &WithdrawnFile) -> Wit
     WithdrawalReport { rows: file.rows, already_withdrawn: file.was_withdrawn, ..report }
 }
 
-/// Says which load has the rest of a withdrawn one, if only some of its files were taken back.
-fn remaining_files(meta: &Meta, withdrawal: &Withdrawal) -> Option<Notice> {
-    let WithdrawnRows::Load(first) = withdrawal.rows else { return None };
-    let (mut id, mut load) = (first, meta.load(first)?);
-    // Each replacement has fewer files, so this ends.
-    while let Some(at) = meta.withdrawn_at(load) {
-        let (next, rest) = meta.loads_between(load.history, at, at).next()?;
-        let had: BTreeSet<&Option<Hash>> = load.files.iter().collect();
-        if rest.files.len() >= load.files.len() || !rest.files.iter().all(|file| had.contains(file)) {
-            return None;
-        }
-        (id, load) = (next, rest);
+/// Says which load has the rest of a withdrawn one, if only some of its files were taken back. Blocks.
+fn remaining_files(app: &App, withdrawal: &Withdrawal) -> Result<Option<Notice>> {
+    let WithdrawnRows::Load(first) = withdrawal.rows else { return Ok(None) };
+    let load = app.node().meta().read().load(first).cloned();
+    let Some(load) = load else { return Ok(None) };
+    let Some(mut last) = app.node().reads().kept_load(&load)? else { return Ok(None) };
+    // Each load is later than the one before, so this ends.
+    while let Some(next) = app.node().reads().kept_load(&last)? {
+        last = next;
     }
-    (id != first).then(|| {
+    let meta = app.node().meta().read();
+    if meta.withdrawn_at(&last).is_some() {
+        return Ok(None);
+    }
+    let id = meta.load_committed_at(last.history, last.commit_time).map(|(id, _)| id);
+    Ok(id.map(|LoadId(number)| {
         Notice::new(
             NoticeCode::OtherFilesStay,
-            format!("the other files of this load stay, as load:l{}", id.0),
+            format!("the other files of this load stay, as load:l{number}"),
         )
-    })
+    }))
 }
 
 /// Those of some records that a report lists, each with its title and its reason.
