@@ -13,10 +13,10 @@ pub enum Error {
     #[error(transparent)]
     Problem(#[from] Problem),
     /// A row breaks a rule that refuses it.
-    #[error("{file}{row} breaks {rule}")]
+    #[error("{}{row} breaks {rule}", file.as_ref().map_or_else(String::new, |file| format!("{file}: ")))]
     BreaksRule {
-        /// Its file, with a colon and a space; or empty.
-        file: String,
+        /// Its file, if it came from one.
+        file: Option<String>,
         /// Its number, as in `row 3`, or its keys.
         row: String,
         /// The rule, and advice.

@@ -302,7 +302,7 @@ impl Rules {
             }
             _ => "correct it, or let the rule say `else: hold`",
         };
-        let file = if file.is_empty() { String::new() } else { format!("{file}: ") };
+        let file = (!file.is_empty()).then(|| file.to_owned());
         let rule = format!("the rule `{name}` of {} ({check}); {advice}", self.view);
         Err(Error::BreaksRule { file, row: breach.first(), rule })
     }

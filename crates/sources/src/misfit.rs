@@ -23,6 +23,7 @@ fn split_off_file(error: Error) -> (Option<String>, Error) {
         Error::Segment(lineate_segment::Error::InFile { file, cause }) => {
             (Some(file), Error::Segment(*cause))
         }
+        Error::BreaksRule { file, row, rule } => (file, Error::BreaksRule { file: None, row, rule }),
         Error::EarlierVersion { view, name, read_by, source } => {
             let (file, cause) = split_off_file(*source);
             (file, Error::EarlierVersion { view, name, read_by, source: Box::new(cause) })
