@@ -298,7 +298,7 @@ impl FolderMirror<'_> {
         let counts_rows = writer.views().any(|view| view.identity == Some(EventIdentity::Row));
         match writer.commit_load(load, &origin, (scope == FileScope::All).then_some(at), step).await {
             // Events without ids cannot be deleted, however often this is tried.
-            Err(error @ (Error::Invalid(_) | Error::Problem(_)))
+            Err(error @ (Error::Invalid(_) | Error::Problem(_) | Error::BreaksRule { .. }))
                 if counts_rows && error.kind() == ErrorKind::Invalid =>
             {
                 let mut why = error.phrase();
