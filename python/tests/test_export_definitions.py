@@ -6,6 +6,7 @@ import os
 import lineate
 import pytest
 import yaml
+from lineate.definitions import definitions_document
 from program import Lineate, binary
 from random_definitions import Document, RandomProject
 
@@ -61,7 +62,8 @@ def test_the_export_of_random_definitions_changes_nothing(place, monkeypatch, se
     with lineate.open(place.directory / "store") as store:
         # A dictionary cannot hold two aggregates with one name.
         objects = [store.view(name) for name, view in views.items() if "'twice'" not in str(view)]
-        assert {change.kind for change in store.plan(*objects).changes} == {"unchanged"}
+    # A server would ask for the connections of the sources.
+    assert_changes_nothing(place, json.dumps(definitions_document(objects, "shop")))
 
 
 def test_an_export_lacks_erased_texts_and_retired_services(place):

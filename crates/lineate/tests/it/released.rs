@@ -129,6 +129,8 @@ fn assert_has(answer: &Value, earlier: &Value, path: &str) {
                 match answer.get(name) {
                     None => assert!(is_dropped(&path), "{path} is missing"),
                     Some(_) if name == "revision_warning" && earlier.is_null() => {}
+                    // Warnings of withdrawals had the kind `replaced`, although nothing is replaced. They have a code instead.
+                    Some(_) if name == "kind" && earlier == "replaced" && answer.contains_key("code") => {}
                     Some(answer) => assert_has(answer, earlier, &path),
                 }
             }
