@@ -92,7 +92,7 @@ def test_the_plan_of_a_changed_service_leaves_out_the_expressions_that_stay(shar
 def test_a_plan_keeps_what_follows_for_an_unchanged_definition():
     changes = [
         Change("unchanged", "monitor m@live", [], ["its gate is removed"]),
-        Change("changed", "view v@v2", ["warning: mind this", "+ x"], []),
+        Change("changed", "view v@v2", ["+ x"], [], _news=("+ x",), _warnings=(Line("view v@v2: mind this"),)),
     ]
     assert str(lineate.Plan(changes, False, ["callers get other answers"], 1)).splitlines() == [
         "~ view v@v2  changed",
