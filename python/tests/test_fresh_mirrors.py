@@ -132,10 +132,11 @@ def test_every_node_of_a_cluster_judges_a_quiet_mirror_alike(tmp_path: Path) -> 
     lake = tmp_path / "lake"
     lake.mkdir()
     export = Export(lake, "quiet", "files")
-    export.write(ago(MONTH), written=ago(HOUR))
     connections = [{"name": "lake", "projects": ["shop"], "url": lake.as_uri()}]
     with three_nodes(tmp_path, connections) as servers, contextlib.ExitStack() as opened:
         stores = [opened.enter_context(lineate.connect(server.address, project="shop")) for server in servers]
+        # Its age is shown in minutes, and the nodes can take one to start.
+        export.write(ago(MONTH), written=ago(HOUR))
 
         def results() -> set[tuple[str, str]]:
             view.wait()
