@@ -15,7 +15,7 @@ pub enum LastingDoubt {
     ErasedEvent,
     /// A change has lost to an earlier row of its key that has a later event time.
     HiddenRow,
-    /// The watcher of files sets this one, too.
+    /// A change has reached earlier labels. Only the positions of earlier releases have it.
     BackdatedRow,
     /// The reader of a topic sets this one.
     Truncation,

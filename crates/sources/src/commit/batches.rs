@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use lineate_node::{Result, api::Messages, sources::findings::LastingDoubt};
 use lineate_segment::run::batch_bytes;
 use lineate_state::command::SourceStep;
+use lineate_types::TimestampUs;
 use tokio::time::{Instant, sleep};
 
 use super::{SourceWriter, key_schemas::mark_plain_key};
@@ -88,14 +89,13 @@ impl SourceWriter<'_> {
             doubts.insert(LastingDoubt::SecondRow);
         }
         let ended = self.screen_messages(batch).await?;
-        self.date_messages(batch).await?;
-        let of_changes = self.reconcile(batch, is_retry).await?;
-        self.date_delayed_changes(batch).await?;
+        // The messages of a retry were read long ago, and must not pass those that have followed them.
+        let read_until = if is_retry { TimestampUs::MIN } else { self.read_until() };
+        self.date_messages(batch, read_until).await?;
+        let of_changes = self.reconcile(batch, is_retry, read_until).await?;
+        self.date_delayed_changes(batch, read_until).await?;
         self.skip_needless_deletions(batch, ended).await?;
         doubts.extend(of_changes);
-        if self.has_backdated_row(batch).await? {
-            doubts.insert(LastingDoubt::BackdatedRow);
-        }
         Ok(doubts)
     }
 

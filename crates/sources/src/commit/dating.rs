@@ -19,15 +19,11 @@ use lineate_replica::read::dating::{
     time_of_change,
 };
 use lineate_segment::schema::ViewSchema;
-use lineate_state::catalog::sources::{Changes, is_timed_by_source};
 use lineate_types::{TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{SourceWriter, erased_rows::id_positions};
 use crate::messages::Converted;
-
-/// How long a message may take to reach its topic before its timestamp counts as backdated.
-const DELIVERY_US: i64 = 5_000_000;
 
 /// Whether a created time is the one that the delay of a view gives an event time.
 pub(super) fn is_delay(view: &ViewDefinition, event_time: i64, created: i64) -> bool {
@@ -36,24 +32,38 @@ pub(super) fn is_delay(view: &ViewDefinition, event_time: i64, created: i64) -> 
 }
 
 impl SourceWriter<'_> {
+    /// The time up to which the source had read everything. Lookups until then have not seen a change that is read now, so it is never
+    /// dated earlier, whatever its timestamp says. `TimestampUs::MIN` if the source has never caught up.
+    pub(super) fn read_until(&self) -> TimestampUs {
+        let observed = self.node.sources().observation(&self.stored.project, &self.stored.source.view);
+        let complete_until = observed.and_then(|seen| seen.complete_until).max(self.stored.complete_until);
+        complete_until.unwrap_or(TimestampUs::MIN)
+    }
+
     /// Dates a batch of a topic without `changes`. All earlier batches must be committed.
-    pub(super) async fn date_messages(&self, batch: &mut Converted) -> Result<()> {
+    pub(super) async fn date_messages(&self, batch: &mut Converted, read_until: TimestampUs) -> Result<()> {
         if self.stored.source.changes.is_some() {
             return Ok(());
         }
         let now = self.node.time().now();
-        let sent_at = |position: &usize| batch.message_times.get(*position).copied().unwrap_or(now);
+        let sent_at =
+            |position: &usize| batch.message_times.get(*position).copied().unwrap_or(now).max(read_until);
         let sendings: Vec<Sending> =
             batch.positions.iter().map(|position| (sent_at(position), Sender::Message)).collect();
         self.date_versions(batch, |_, _| Some(sendings.clone())).await
     }
 
     /// Dates the rows of a reconciled topic of changes that still have the time of the delay.
-    pub(super) async fn date_delayed_changes(&self, batch: &mut Converted) -> Result<()> {
+    pub(super) async fn date_delayed_changes(
+        &self,
+        batch: &mut Converted,
+        read_until: TimestampUs,
+    ) -> Result<()> {
         if self.stored.source.changes.is_none() {
             return Ok(());
         }
-        let made_at: Vec<TimestampUs> = batch.changes.iter().map(|change| change.made_at).collect();
+        let made_at: Vec<TimestampUs> =
+            batch.changes.iter().map(|change| change.made_at.max(read_until)).collect();
         let sendings_of = |view: &ViewDefinition, rows: &RecordBatch| {
             let times = view.known_after().and_then(|_| times_of(view, rows))?;
             let sender = |(event_time, created): (i64, Option<i64>)| match created {
@@ -109,39 +119,6 @@ impl SourceWriter<'_> {
         dater.spawn(move |dater| dater.date(&rows, |row| sendings[row])).await
     }
 
-    /// Whether a completed batch changes a stored row under its old created time, because its message has no later one.
-    ///
-    /// Only times that the source had caught up with count. Others look like two changes in one millisecond, and searching for them
-    /// would slow down a backlog.
-    pub(super) async fn has_backdated_row(&self, batch: &Converted) -> Result<bool> {
-        let view = &self.targets.newest;
-        let observed = self.node.sources().observation(&self.stored.project, &self.stored.source.view);
-        let complete_until = observed.and_then(|seen| seen.complete_until).max(self.stored.complete_until);
-        let Some((rows, complete_until)) = batch.rows.first().zip(complete_until) else { return Ok(false) };
-        let is_dated_otherwise = self.stored.source.changes == Some(Changes::Debezium)
-            || is_timed_by_source(view)
-            || view.known_after().is_some();
-        let Some(times) = times_of(view, rows).filter(|_| !is_dated_otherwise) else { return Ok(false) };
-        let fresh_since = complete_until.0.saturating_sub(DELIVERY_US);
-        let is_old = |(row, (_, created)): (usize, (i64, Option<i64>))| {
-            let of_message = batch.positions.get(row).and_then(|position| batch.message_times.get(*position));
-            let sent = batch.changes.get(row).map(|change| &change.made_at).or(of_message);
-            Some(created.zip(sent).is_some_and(|(created, sent)| (sent.0..fresh_since).contains(&created)))
-        };
-        let old = filter_record_batch(rows, &times.enumerate().map(is_old).collect())?;
-        if old.num_rows() == 0 {
-            return Ok(false);
-        }
-
-        // The last row of each event stands for it, since a change can begin with a deletion.
-        let names = event_names(view, &ViewSchema::of(view), &old, VersionTimes::Same)?;
-        let last_rows: HashMap<&Option<EventName>, usize> = names.iter().zip(0..).collect();
-        let is_last: BooleanArray =
-            names.iter().zip(0..).map(|(name, row)| Some(last_rows[name] == row)).collect();
-        let sendings = vec![(complete_until, Sender::Copy); last_rows.len()];
-        Ok(self.edits_of(view, &filter_record_batch(&old, &is_last)?, sendings).await?.restated > 0)
-    }
-
     /// When the source last removed a row, if a view has events with ids.
     pub(super) fn last_removal_of_event(&self, view: &ViewDefinition) -> Option<i64> {
         if id_positions(view).is_empty() { None } else { self.findings().removed_at }
@@ -177,7 +154,7 @@ impl SourceWriter<'_> {
         }
 
         // The table knows of a change even if the view lacks the old row.
-        let now = self.node.time().now();
+        let (now, read_until) = (self.node.time().now(), self.read_until());
         let dated = times.into_iter().zip(replaced).zip(envelopes).map(
             |(((event_time, created), replaced), envelope)| {
                 let own = TimestampUs(created?);
@@ -187,7 +164,7 @@ impl SourceWriter<'_> {
                     RowTiming::Changed if envelope.history == RowHistory::Removed => replaced.max(Some(own)),
                     RowTiming::Changed => replaced.or(Some(own)),
                 };
-                let sent = envelope.time.unwrap_or(now).min(now);
+                let sent = envelope.time.unwrap_or(now).max(read_until).min(now);
                 let has_delay = is_delay(view, event_time, own.0);
                 Some(
                     replaced

@@ -61,6 +61,7 @@ impl SourceWriter<'_> {
         &self,
         batch: &mut Converted,
         is_retry: bool,
+        read_until: TimestampUs,
     ) -> Result<BTreeSet<LastingDoubt>> {
         let mut doubts = BTreeSet::new();
         if batch.changes.iter().all(|change| change.kind == ChangeKind::Plain) {
@@ -111,7 +112,8 @@ impl SourceWriter<'_> {
         let mut written_by: HashMap<RowName, usize> = HashMap::default();
         for (at, (name, row)) in rows.into_iter().enumerate() {
             let has_delay = row.created_time.is_some_and(|created| is_delay(view, row.event_time, created));
-            let (change, position) = (RowChange { has_delay, ..batch.changes[at] }, batch.positions[at]);
+            let (change, position) =
+                (RowChange { has_delay, read_until, ..batch.changes[at] }, batch.positions[at]);
             let mut unknown = RowVersions::default();
             let versions = known.get_mut(&name).unwrap_or(&mut unknown);
 

@@ -7,7 +7,7 @@ use std::{
     ops::Bound,
 };
 
-use lineate_replica::read::dating::{Sender, time_of_change};
+use lineate_replica::read::dating::{Sender, has_mark, marked_time, time_of_change};
 use lineate_types::TimestampUs;
 
 use crate::messages::{ChangeKind, RowChange};
@@ -377,8 +377,15 @@ impl RowVersion {
         // A deletion without its row cannot have the created time of that, so it is never taken for an old message.
         let sender =
             if change.kind.deletes() && change.may_have_moved { Sender::Table } else { Sender::Upsert };
-        let time =
-            time_of_change(TimestampUs(own), change.has_delay, TimestampUs(other), change.made_at, sender);
+        let (own, other) = (TimestampUs(own), TimestampUs(other));
+        let time_if_sent = |sent: TimestampUs| time_of_change(own, change.has_delay, other, sent, sender);
+
+        // A message that is older than the stored version keeps its time, and loses. But a marked version does not tell when its message
+        // was sent, so the order of the topic decides.
+        let is_next = time_if_sent(change.made_at) >= other || has_mark(other);
+        let is_backdated = is_next && change.made_at < change.read_until;
+        let sent = if is_backdated { marked_time(change.read_until) } else { change.made_at };
+        let time = time_if_sent(sent);
         Self { created_time: Some(time.0), ..self }
     }
 }
@@ -468,6 +475,22 @@ mod tests {
             assert!(!versions.is_incomplete());
             stored.reverse();
         }
+    }
+
+    #[test]
+    fn a_change_is_not_dated_before_its_source_had_read_everything() {
+        let row = RowVersion { event_time: 0, created_time: Some(0), is_deleted: false };
+        let correct = |stored: RowVersion, made_at: i64, read_until: i64| {
+            let change = RowChange::new(ChangeKind::Upsert, TimestampUs(made_at));
+            row.replacing(Some(stored), RowChange { read_until: TimestampUs(read_until), ..change })
+        };
+        let first = correct(row, 0, 5_000);
+        assert_eq!(first.created_time, Some(5_007));
+        assert_eq!(correct(first, 0, 9_000).created_time, Some(9_007));
+
+        // A message that is delivered again still loses to one with a timestamp of its own.
+        let stamped = correct(row, 6_000, 5_000);
+        assert_eq!((stamped.created_time, correct(stamped, 0, 9_000)), (Some(6_000), row));
     }
 
     proptest! {

@@ -57,6 +57,8 @@ pub(crate) struct RowChange {
     pub(crate) may_be_replaced: bool,
     /// Whether its created time follows from the delay. Reconciling finds that out.
     pub(crate) has_delay: bool,
+    /// The time up to which its source had read everything. Reconciling sets that, too.
+    pub(crate) read_until: TimestampUs,
     /// Only for a change from Debezium.
     pub(crate) origin: Option<ChangeOrigin>,
     /// Whether it is from Debezium, and an earlier message of its partition can have a later time.
@@ -105,6 +107,7 @@ impl RowChange {
             must_be_known: false,
             may_be_replaced: false,
             has_delay: false,
+            read_until: TimestampUs::MIN,
             origin: None,
             may_be_backdated: false,
             may_be_overtaken: false,

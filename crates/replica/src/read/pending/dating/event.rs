@@ -267,7 +267,7 @@ impl EventDating<'_> {
                 self.add_row(row, row.event_time, version.counts_from, row.values.is_none());
             }
         }
-        self.edits.restated += u64::from(is_restated && (is_repair || row.sender == Sender::Copy));
+        self.edits.restated += u64::from(is_restated && is_repair);
         counts_until
     }
 

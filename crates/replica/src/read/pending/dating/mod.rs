@@ -37,7 +37,7 @@ pub use self::{
     batches::{BatchEvents, KeyTest},
     edits::Edits,
     moved_ids::{has_moved_ids, has_moved_since, load_has_moved_ids},
-    rule::{Sender, has_mark, time_of_change},
+    rule::{Sender, has_mark, marked_time, time_of_change},
     search::{EventName, StoredVersion, VersionTimes, event_names, stored_versions, value_hashes},
 };
 use self::{

@@ -213,6 +213,11 @@ pub fn has_mark(time: TimestampUs) -> bool {
     TimeOrigin::by_mark(time) != TimeOrigin::Stated
 }
 
+/// The first later time that ends like one which the store has put in the place of a stated one.
+pub fn marked_time(time: TimestampUs) -> TimestampUs {
+    next_with_mark(time, REPLACED_MARK)
+}
+
 /// The time that stands for the commit of a row which readers hide until then, so that what is written at that time has a mark.
 pub(super) fn time_of_late_change(committed: TimestampUs) -> TimestampUs {
     next_with_mark(committed, DELAY_MARK)
