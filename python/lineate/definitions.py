@@ -216,8 +216,12 @@ class View(_Usable):
     past: str | None = None
     """From when a correction or deletion counts if it leaves its created time alone. With `"keep"`, it counts
     from when it is written. With `"restate"`, it replaces the old row for earlier labels too. This concerns pushes and
-    loads that do not choose themselves; a source always keeps the past. Without it, pushes keep the past and loads
-    restate it. Changing it makes no new version, and None leaves it as it is."""
+    loads that do not choose themselves; a source always keeps the past. Changing it makes no new version, and None
+    leaves it as it is. A new view keeps the past."""
+    counts_from: str | None = None
+    """With `"own_time"`, every row counts from its created time, and the view never becomes live. With `"arrival"`,
+    the view is live at once. By default, it becomes live with the first row that happened after its first write.
+    Changing it makes no new version, and None leaves it as it is."""
     unique_ids: bool | None = None
     """Declares that an id of `identity` occurs once for each key, so that an event whose time is corrected counts once.
     Changing it makes no new version, and None leaves it as it is."""
@@ -248,6 +252,7 @@ class View(_Usable):
             "refresh": _schedule(self.refresh),
             "event_time": None if self.sql and self.event_time == _EVENT_TIME else self.event_time or None,
             "created_time": self.created_time,
+            "counts_from": self.counts_from,
             "past": self.past,
             "ttl": duration_text(self.ttl),
             "retention": duration_text(self.retention),

@@ -82,6 +82,10 @@ impl RowOrder {
         if view.identity.is_some() {
             return Ranking::of(revision).plain_reads;
         }
+        // Live rows have no created time, and must outrank the history that they correct.
+        if view.can_be_live() && view.copy().is_none() {
+            return Self::Events;
+        }
         // A computed view takes no corrections, and with a delay every row has a created time.
         if revision.ranks_undated_rows_by_commit()
             && view.computation.is_none()
@@ -153,10 +157,15 @@ impl EventIds {
     }
 }
 
-/// Whether the rows of a view can be [late changes](crate::late_changes) under the rules of a revision.
+/// Whether the rows of a view can be [late changes](crate::late_changes) under the rules of a revision. A view that can be live has none,
+/// since its writers date every change.
 pub fn has_late_changes(view: &ViewDefinition, revision: Revision) -> bool {
     let has_versions = matches!(view.identity, None | Some(EventIdentity::Columns(_)));
-    revision.dates_late_changes() && has_versions && view.derived().is_none() && view.known_after().is_some()
+    revision.dates_late_changes()
+        && has_versions
+        && !view.can_be_live()
+        && view.derived().is_none()
+        && view.known_after().is_some()
 }
 
 /// The stored columns that identify an event beside its key and time. All are nullable, and there may be none. Returns `None` if the rows

@@ -21,7 +21,7 @@ use crate::{
     Error, Position, Refusal, Result, codec,
     command::{
         Advance, ChangeObjects, Command, Import, Load, Reply, Request, StreamedFrom, ViewPosition, Withdraw,
-        Write,
+        Write, WriteTiming,
     },
     level::Level,
     meta::Meta,
@@ -128,6 +128,8 @@ pub struct PreparedPart {
     pub bytes: usize,
     /// The rows.
     pub rows: PreparedRows,
+    /// See [`Write::timing`].
+    pub timing: Option<WriteTiming>,
 }
 
 impl PreparedWrite {
@@ -154,8 +156,10 @@ pub fn apply(parts: &mut impl Parts, at: Position, command: &[u8], batch: &mut K
     }
     let erasures = erasures.unwrap_or_default();
     let command = match command {
-        Command::Write(write) => return apply_writes(parts, at, agent, position, erasures, &[write]),
-        Command::WriteAll(writes) => return apply_writes(parts, at, agent, position, erasures, &writes),
+        Command::Write(write) => return apply_writes(parts, at, agent, position, erasures, &[write], batch),
+        Command::WriteAll(writes) => {
+            return apply_writes(parts, at, agent, position, erasures, &writes, batch);
+        }
         other => other,
     };
     apply_once(parts, at, agent, position, |parts| {
@@ -200,20 +204,28 @@ fn apply_writes(
     position: Option<SessionPosition>,
     erasures: u64,
     writes: &[Write],
+    batch: &mut KvBatch,
 ) -> Result<Answer> {
     let prepared: Result<Vec<PreparedPart>> = writes.iter().map(|write| prepare(parts, write)).collect();
     match prepared {
-        Ok(prepared) => apply_write(parts, at, &PreparedWrite { agent, position, erasures, parts: prepared }),
+        Ok(prepared) => {
+            apply_write(parts, at, &PreparedWrite { agent, position, erasures, parts: prepared }, batch)
+        }
         Err(error) => apply_once(parts, at, agent, position, |_| Err(error)),
     }
 }
 
-/// Applies a write whose command was made of these rows.
+/// Applies a write whose command was made of these rows. Like [`apply`], it adds to `batch`.
 ///
 /// # Errors
 /// The state is damaged. The replica must stop.
-pub fn apply_write(parts: &mut impl Parts, at: Position, write: &PreparedWrite) -> Result<Answer> {
-    apply_once(parts, at, write.agent, write.position, |parts| link_write(parts, at, write, None))
+pub fn apply_write(
+    parts: &mut impl Parts,
+    at: Position,
+    write: &PreparedWrite,
+    batch: &mut KvBatch,
+) -> Result<Answer> {
+    apply_once(parts, at, write.agent, write.position, |parts| link_write(parts, at, write, None, batch))
 }
 
 /// Adds the rows of a write to the open runs. `streamed` says where a source has read them.
@@ -222,6 +234,7 @@ fn link_write(
     at: Position,
     write: &PreparedWrite,
     streamed: Option<&StreamedFrom>,
+    batch: &mut KvBatch,
 ) -> Result<Reply> {
     // Before the first row is linked: all parts are written, or none.
     parts.rows().check_write(write)?;
@@ -233,6 +246,9 @@ fn link_write(
             let slice = start..rows.min(start + SLICE_ROWS);
             parts.rows().link(at, write.agent, part, slice.clone(), streamed)?;
             parts.linked(at, part, slice);
+        }
+        if let Some(timing) = part.timing.filter(|_| rows > 0) {
+            parts.rows().note_timing(part.view, timing, at.commit_time, batch);
         }
     }
     let rows = write.parts.first().map_or(0, |part| part.rows.rows() as u64);
@@ -306,7 +322,7 @@ fn prepare(parts: &mut impl Parts, write: &Write) -> Result<PreparedPart> {
     let schema = parts.rows().schema(write.view)?.clone();
     let rows = decode_rows(&Bytes::copy_from_slice(&write.rows), schema.arrow(), IpcLimits::PUSH)?;
     let rows = PreparedRows::of(rows, &schema)?;
-    Ok(PreparedPart { view: write.view, bytes: write.rows.len(), rows })
+    Ok(PreparedPart { view: write.view, bytes: write.rows.len(), rows, timing: write.timing })
 }
 
 fn execute(
@@ -556,6 +572,13 @@ fn load_all(
     batch: &mut KvBatch,
 ) -> Result<Reply> {
     let segments: Vec<_> = loads.iter().map(|load| (load.segments.clone(), load.copies.clone())).collect();
+    let mut timings = Vec::new();
+    for load in &loads {
+        parts.rows().check_timing(load.view, load.timing)?;
+        // A job can run before its data is ready. Its load without rows is not the first write.
+        let has_rows = load.segments.iter().any(|segment| segment.rows > 0);
+        timings.extend(load.timing.filter(|_| has_rows).map(|timing| (load.view, timing)));
+    }
     let mut meta = parts.meta();
     let loaded = meta.load_files(at, agent, loads, position, batch)?;
     for (loaded, (segments, _)) in loaded.iter().zip(&segments) {
@@ -567,6 +590,9 @@ fn load_all(
         for (history, copy) in loaded.copies.iter().zip(copies.into_iter().flatten()) {
             parts.rows().load(at, *history, loaded.load, copy.segments, batch);
         }
+    }
+    for (view, timing) in timings {
+        parts.rows().note_timing(view, timing, at.commit_time, batch);
     }
     let first = loaded.first().ok_or_else(|| Error::Invalid("the command has no load".into()))?;
     Ok(Reply::Loaded { load: first.load, commit_time: at.commit_time, record: first.record })

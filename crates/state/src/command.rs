@@ -15,6 +15,7 @@ mod seen_fields;
 mod source;
 mod source_step;
 mod spine;
+mod timing;
 mod withdraw;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ pub use source_step::{
     DriftState, DriftStatistic, KnownFile, Offsets, SourceMode, SourcePosition, SourceStep, StreamedFrom,
 };
 pub use spine::{SpineDraft, SplitDraft, TargetDraft};
+pub use timing::WriteTiming;
 pub use withdraw::{Withdraw, WithdrawalKind, WithdrawnRows};
 
 /// A command with its agent. It never contains the principal's name, because a name in the log could not be erased.
@@ -437,6 +439,9 @@ pub struct Write {
     /// Canonical rows as one Arrow IPC message. Their schema is that of the view version.
     #[n(1)]
     pub rows: ByteVec,
+    /// From when they count. Since level 20.
+    #[n(2)]
+    pub timing: Option<WriteTiming>,
 }
 
 /// Identifies a run.
@@ -575,6 +580,9 @@ pub struct Load {
     /// Where its rows come from. Since level 20.
     #[n(9)]
     pub kind: Option<LoadKind>,
+    /// From when its rows count. Since level 20.
+    #[n(10)]
+    pub timing: Option<WriteTiming>,
 }
 
 impl Load {

@@ -147,6 +147,10 @@ pub enum Refusal {
     #[error("the view was refreshed by another request in the meantime; nothing was changed, try again")]
     #[n(15)]
     PositionChanged,
+    /// The rows were prepared as history, and their view has become live since.
+    #[error("the view has become live in the meantime; nothing was written, send the request again")]
+    #[n(16)]
+    BecameLive,
 }
 
 impl Refusal {
@@ -170,6 +174,7 @@ impl Refusal {
             | Self::AgentExists { .. }
             | Self::SigningKeyChanged
             | Self::PositionChanged
+            | Self::BecameLive
             | Self::RowsErased => true,
             Self::Other { .. }
             | Self::UnknownSession { .. }
@@ -189,7 +194,7 @@ impl HasKind for Refusal {
             Self::UnknownSession { .. } => ErrorKind::NotFound,
             Self::NotSessionOwner { .. } => ErrorKind::PermissionDenied,
             // Clients send the same request again.
-            Self::RowsErased => ErrorKind::Unavailable,
+            Self::RowsErased | Self::BecameLive => ErrorKind::Unavailable,
             Self::CatalogChanged
             | Self::FileAlreadyLoaded
             | Self::RunNotFrozen { .. }

@@ -246,6 +246,14 @@ impl ViewDefinition {
         }
     }
 
+    /// Whether its rows count from their arrival once the view is live. This is so from the eighth revision on, except for a table without
+    /// times. Aggregates have no rows, so ask their events.
+    pub fn can_be_live(&self) -> bool {
+        self.revision.counts_live_rows_from_arrival()
+            && self.created_time.is_some()
+            && self.aggregates().is_none()
+    }
+
     /// The source of a created time that is not in the data, but follows from the event time: `date + 1d`.
     pub fn after(event_time: &Name, known_after: KnownAfter) -> String {
         format!("{event_time} + {known_after}")

@@ -13,6 +13,7 @@ compile_error!("lengths and places in files are 64 bits wide, and must fit in `u
 mod access_role;
 mod clock_corrections;
 mod computed;
+mod counts_from;
 mod data_type;
 mod definition;
 mod derived;
@@ -52,6 +53,7 @@ pub use computed::{
     Aggregate, AggregateFunction, Aggregates, BucketValue, Computation, EventCopy, EventExpression,
     EventIdentity,
 };
+pub use counts_from::CountsFrom;
 pub use data_type::{DataType, Field, ParseTypeError};
 pub use definition::{
     EntityDefinition, Feature, KeyColumn, KeyFeature, KeyMapping, MatchMode, OnDemand, OnDemandFeature,

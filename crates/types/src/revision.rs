@@ -93,7 +93,10 @@ properties! {
         /// Whether a delay such as `date + 1d` ends when the local day begins, even if the clocks change at midnight.
         ends_delays_with_local_days,
     }
-    since NEXT {
+    since EIGHTH {
+        /// Whether a view with an event time always has a created time, and can become live. Its live rows have an empty created time, and
+        /// so count from their commit. Otherwise a row counts from its own times, however late it comes.
+        counts_live_rows_from_arrival,
         /// Whether rare forms have their right values, such as `regexp_instr` with a group and a later match, or the distance of vectors
         /// whose squares overflow. Otherwise they keep the mistakes of `DataFusion` 55.
         corrects_rare_forms,
@@ -113,12 +116,12 @@ impl Revision {
     pub const FIFTH: Self = Self(5);
     /// The revision of new names and of rules at the levels 14 to 17.
     pub const SIXTH: Self = Self(6);
-    /// The revision of new names and of rules from level 18 on.
+    /// The revision of new names and of rules at the levels 18 and 19.
     pub const SEVENTH: Self = Self(7);
-    /// The revision after [`Self::LATEST`]. No definition has it yet.
-    const NEXT: Self = Self(8);
+    /// The revision of new names and of rules from level 20 on.
+    pub const EIGHTH: Self = Self(8);
     /// The revision of ad hoc queries and checks. New names and rules get it once the store has its level.
-    pub const LATEST: Self = Self::SEVENTH;
+    pub const LATEST: Self = Self::EIGHTH;
     /// How the checker of a certificate reads the expressions of later revisions: like the first, but with the added SQL. No definition
     /// has it.
     pub const CHECKER: Self = Self(0);

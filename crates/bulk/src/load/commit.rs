@@ -202,6 +202,7 @@ impl StagedLoad {
             copies: Some(rows.copies).filter(|copies| !copies.is_empty()),
             restates: restates.then_some(true),
             kind: states_kind.then_some(kind),
+            timing: rows.timing,
         }
     }
 }

@@ -8,6 +8,7 @@ use lineate_replica::{
     ErasedEntities, ErasedKeys, Replica,
     read::dating::{Edits, Sending},
 };
+use lineate_state::command::WriteTiming;
 use lineate_types::{TimestampUs, ViewDefinition};
 
 use crate::Screen;
@@ -18,6 +19,9 @@ pub struct LoadPolicy<'a> {
     pub erased: ErasedRows<'a>,
     /// Applies the rules of the view.
     pub rules: RuleCheck<'a>,
+    /// From when the rows count. [`WriteTiming::Live`] empties each created time that is not ahead, before the rows are dated. This has
+    /// no effect on a view that cannot be live.
+    pub timing: WriteTiming,
     /// Gives corrections the time from which they count.
     pub dating: Dating<'a>,
 }

@@ -3,7 +3,10 @@
 use arrow::buffer::BooleanBuffer;
 use lineate_replica::{Replica, Result};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
-use lineate_state::command::CopiedRows;
+use lineate_state::{
+    catalog::watches::holds_rows_of,
+    command::{CopiedRows, WriteTiming},
+};
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, ViewDefinition, ViewId};
 
@@ -46,6 +49,8 @@ pub struct WrittenRows {
     pub copies: Vec<CopiedRows>,
     /// Their logical hash, in the order in which they came. It does not depend on the segments.
     pub logical: Hash,
+    /// From when they count. `None` if the view cannot be live, and for held rows, which are no write to it yet.
+    pub timing: Option<WriteTiming>,
     /// Keeps all these segments. They are removed if it is dropped without a commit.
     pub lease: Lease,
 }
@@ -73,7 +78,8 @@ impl<'a> LoadWriter<'a> {
         on_segment: impl FnMut(Written) -> Result<()>,
     ) -> Result<(WrittenLoad, T)> {
         let Self { replica, view, policy, writes_copies } = self;
-        let LoadPolicy { erased, rules, dating } = policy;
+        let LoadPolicy { erased, rules, timing, dating } = policy;
+        let timing = Some(timing).filter(|_| view.can_be_live() && holds_rows_of(view).is_none());
 
         // The copies are listed first, so that the erased keys include those of their entities.
         let copies: Vec<ViewDefinition> = match writes_copies {
@@ -126,13 +132,20 @@ impl<'a> LoadWriter<'a> {
         let (segments, copy_segments, (produced, replaced, logical, stopped)) = pooled;
         let copied =
             copies.iter().zip(copy_segments).map(|(copy, segments)| CopiedRows { view: copy.id, segments });
-        let own =
-            WrittenRows { view: view.id, segments, copies: copied.collect(), logical, lease: lease.clone() };
+        let own = WrittenRows {
+            view: view.id,
+            segments,
+            copies: copied.collect(),
+            logical,
+            timing,
+            lease: lease.clone(),
+        };
         let side = side.map(|SideRows { view, segments, logical }| WrittenRows {
             view,
             segments,
             copies: Vec::new(),
             logical,
+            timing: None,
             lease: lease.clone(),
         });
         Ok((WrittenLoad { own, side, replaced, stopped }, produced))

@@ -23,7 +23,7 @@ use lineate_state::{
     LoadId,
     command::{
         Advance, Command, LoadKind, RefreshChange, RefreshPosition, Reply, ViewPosition, WithdrawalKind,
-        WithdrawnRows,
+        WithdrawnRows, WriteTiming,
     },
 };
 use lineate_types::{BucketRange, Hash, HistoryId, Principal, TimestampUs, ViewDefinition, Withdrawals};
@@ -365,6 +365,7 @@ impl HistoryChange {
             erased: ErasedRows::Absent,
             // No rule judges the result of a query.
             rules: RuleCheck::Skipped,
+            timing: WriteTiming::Kept,
             // All rows have the times of their refresh.
             dating: Dating::Kept,
         };

@@ -53,7 +53,7 @@ use lineate_segment::{
     versions::RowOrder,
 };
 use lineate_state::{
-    command::{FilledFrom, LoadKind},
+    command::{FilledFrom, LoadKind, WriteTiming},
     meta::Meta,
 };
 use lineate_types::{
@@ -133,6 +133,7 @@ pub(crate) async fn fill(
             // The earlier version can have rows that were known before an erasure, and stored after it.
             erased: ErasedRows::LeaveOut(&erased),
             rules: RuleCheck::OfCopies(screen),
+            timing: WriteTiming::Kept,
             // The reader gives each copy the time from which its original counted.
             dating: Dating::Kept,
         };

@@ -30,7 +30,7 @@ use lineate_replica::{
 };
 use lineate_state::{
     Refusal,
-    command::{Command, LoadKind},
+    command::{Command, LoadKind, WriteTiming},
 };
 use lineate_types::{
     Action, EventIdentity, Hash, Notice, NoticeCode, Past, Problem, Requester, SessionPosition, TimestampUs,
@@ -501,6 +501,7 @@ impl Loading<'_> {
             let policy = LoadPolicy {
                 erased: ErasedRows::LeaveOut(&erased_keys),
                 rules: RuleCheck::OfFiles(screen),
+                timing: WriteTiming::Kept,
                 dating: Dating::Edited { edits: &edits, sending, replaced },
             };
             let files = Files {

@@ -583,8 +583,8 @@ impl Batch {
 
 pub(super) fn part(view: ViewId, rows: RecordBatch, schema: &ViewSchema) -> Result<Part> {
     let bytes = encode_rows(&rows)?;
-    let part = PreparedPart { view, bytes: bytes.len(), rows: PreparedRows::of(rows, schema)? };
-    Ok((Write { view, rows: bytes.into() }, part))
+    let part = PreparedPart { view, bytes: bytes.len(), rows: PreparedRows::of(rows, schema)?, timing: None };
+    Ok((Write { view, rows: bytes.into(), timing: None }, part))
 }
 
 /// Whether a view may write more rows, given the unsealed bytes of all views and its own. A few busy views do not block the others.

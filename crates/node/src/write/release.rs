@@ -19,7 +19,7 @@ use lineate_replica::{
     rules::{self, Breaches, Rules},
 };
 use lineate_segment::schema::ViewSchema;
-use lineate_state::command::{FilledFrom, LoadKind};
+use lineate_state::command::{FilledFrom, LoadKind, WriteTiming};
 use lineate_types::{Action, Notice, NoticeCode, Phrase, TimestampUs, ViewDefinition, limits, phrase};
 use tokio::task::spawn_blocking;
 
@@ -152,6 +152,7 @@ impl Release {
         let policy = LoadPolicy {
             erased: ErasedRows::LeaveOut(erased),
             rules: RuleCheck::Releasing { held: &from },
+            timing: WriteTiming::Kept,
             // The rows were dated when they were held, but only now do they take the place of others.
             dating: Dating::MoveEvents,
         };

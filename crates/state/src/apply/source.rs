@@ -37,7 +37,7 @@ pub fn apply_step(
             parts.rows().erasures().check_begun(write.erasures)?;
         }
         let source = parts.meta().check_source_step(*view, step, !write.parts.is_empty())?;
-        let reply = write_rows(parts, at, write, step)?;
+        let reply = write_rows(parts, at, write, step, batch)?;
         parts.meta().store_source_step(&source, step, batch);
         Ok(reply)
     })
@@ -63,7 +63,13 @@ pub(super) fn execute(
         (Command::WriteAll(writes), None) => {
             let prepared = writes.iter().map(|write| prepare(parts, write)).collect::<Result<_>>()?;
             let erasures = parts.rows().erasures().begun();
-            write_rows(parts, at, &PreparedWrite { agent, position: None, erasures, parts: prepared }, step)?
+            write_rows(
+                parts,
+                at,
+                &PreparedWrite { agent, position: None, erasures, parts: prepared },
+                step,
+                batch,
+            )?
         }
         (Command::Load(load), None) => load_all(parts, at, agent, vec![load], Some(&position()), batch)?,
         (Command::LoadAll(loads), None) => load_all(parts, at, agent, loads, Some(&position()), batch)?,
@@ -82,9 +88,10 @@ fn write_rows(
     at: Position,
     write: &PreparedWrite,
     step: &SourceStep,
+    batch: &mut KvBatch,
 ) -> Result<Reply> {
     match write.parts.is_empty() {
         true => Ok(Reply::Written { commit_time: at.commit_time, rows: 0 }),
-        false => link_write(parts, at, write, step.streamed.as_ref()),
+        false => link_write(parts, at, write, step.streamed.as_ref(), batch),
     }
 }

@@ -26,6 +26,7 @@ const REVISION_LEVELS: [(Revision, Level); Revision::LATEST.number() as usize] =
     (Revision::FIFTH, Level::GOVERNANCE),
     (Revision::SIXTH, Level::SKEW),
     (Revision::SEVENTH, Level::KEPT_PAST),
+    (Revision::EIGHTH, Level::V0_20),
 ];
 
 /// How a request chooses the revisions of its definitions.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{DurationUs, Hash, Name, Past, ViewDefinition};
+use lineate_types::{CountsFrom, DurationUs, Hash, Name, Past, ViewDefinition};
 use minicbor::{Decode, Encode};
 
 pub use super::accepted_leaks::{AcceptedLeak, Acceptor, LeakKind};
@@ -62,6 +62,9 @@ pub struct ViewWatch {
     /// `Some(true)` if an id occurs once for each key, and otherwise `None`. Since level 18.
     #[n(4)]
     pub unique_ids: Option<bool>,
+    /// From when its rows count, unless a write says it itself. Since level 20.
+    #[n(5)]
+    pub counts_from: Option<CountsFrom>,
 }
 
 /// A query whose rows are failures.
@@ -217,6 +220,11 @@ impl Watch {
         matches!(self, Self::View(watch) if watch.past.is_some() || watch.unique_ids.is_some())
     }
 
+    /// Whether it has a view's `counts_from`, which came with level 20.
+    pub(crate) fn has_counts_from(&self) -> bool {
+        matches!(self, Self::View(watch) if watch.counts_from.is_some())
+    }
+
     /// Whether it has results. Rules alone have none.
     pub fn has_results(&self) -> bool {
         !matches!(self, Self::View(ViewWatch { fresh: None, .. }) | Self::Accept(_))
@@ -282,7 +290,7 @@ impl Watch {
         let expected =
             |key: &str, expect: &[Expectation]| list(key, expect.iter().map(ToString::to_string).collect());
         match self {
-            Self::View(ViewWatch { rules, fresh, past, unique_ids, .. }) => {
+            Self::View(ViewWatch { rules, fresh, past, unique_ids, counts_from, .. }) => {
                 let rule = |rule: &Rule| {
                     format!("rule {}: {}, else {}", rule.name, rule.check, rule.otherwise.as_str())
                 };
@@ -290,6 +298,7 @@ impl Watch {
                     fresh.map(|fresh| format!("fresh: {fresh}")),
                     past.map(|past| format!("past: {past}")),
                     unique_ids.map(|are_unique| format!("unique_ids: {are_unique}")),
+                    counts_from.map(|counts_from| format!("counts_from: {counts_from}")),
                 ];
                 rules.iter().map(rule).chain(settings.into_iter().flatten()).collect()
             }
@@ -397,6 +406,11 @@ impl Catalog {
     /// The `past` of a view, which holds for all its versions.
     pub fn past_of(&self, view: &ViewDefinition) -> Option<Past> {
         self.view_watch(view)?.past
+    }
+
+    /// The `counts_from` of a view, which holds for all its versions that [can be live](ViewDefinition::can_be_live).
+    pub fn counts_from_of(&self, view: &ViewDefinition) -> Option<CountsFrom> {
+        self.view_watch(view)?.counts_from
     }
 
     /// Whether an id occurs once for each key of a view version.

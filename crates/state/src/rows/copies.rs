@@ -70,7 +70,12 @@ pub(crate) fn copy_part<'p>(
     if rows.num_rows() == 0 {
         return Ok(None);
     }
-    Ok(Some(PreparedPart { view: copy.definition.id, bytes, rows: PreparedRows::of(rows, &copy.schema)? }))
+    Ok(Some(PreparedPart {
+        view: copy.definition.id,
+        bytes,
+        rows: PreparedRows::of(rows, &copy.schema)?,
+        timing: None,
+    }))
 }
 
 impl Rows {

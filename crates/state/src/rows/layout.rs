@@ -1,7 +1,7 @@
 //! The keys of stored rows (`docs/formats/state.md`): one letter for the kind, then big-endian numbers, so that scans
 //! return them in order.
 
-use lineate_types::{Hash, HistoryId};
+use lineate_types::{Hash, HistoryId, Name};
 
 use crate::{Error, RunNumber, command::RunKey};
 
@@ -27,6 +27,8 @@ pub(super) const ERASURE_REQUEST: u8 = b'Z';
 pub(super) const EXCLUSION: u8 = b'M';
 /// `j` number → the project of a log of reads, and how long it keeps them.
 pub(super) const READ_LOG: u8 = b'j';
+/// `0` project `/` view → its first write, and its first live one. All letters are taken.
+pub(super) const LIVENESS: u8 = b'0';
 
 pub(super) fn open_run(history: HistoryId) -> Vec<u8> {
     key(OPEN_RUN, &[&history.0.to_be_bytes()])
@@ -70,6 +72,10 @@ pub(super) fn exclusion(tag: &Hash) -> Vec<u8> {
 
 pub(super) fn read_log(number: u32) -> Vec<u8> {
     key(READ_LOG, &[&number.to_be_bytes()])
+}
+
+pub(super) fn liveness(project: &Name, view: &Name) -> Vec<u8> {
+    key(LIVENESS, &[format!("{project}/{view}").as_bytes()])
 }
 
 /// Reads the numbers of a key, one by one.

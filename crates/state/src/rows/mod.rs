@@ -10,6 +10,7 @@ mod erasure_requests;
 mod exclusions;
 mod history;
 pub(crate) mod layout;
+mod liveness;
 mod overtaking;
 mod read_logs;
 mod row_erasures;
@@ -32,6 +33,7 @@ pub use erased_periods::ErasedPeriod;
 pub use erasure_requests::{ErasureRequest, ErasureRequests, WaitingKey};
 pub use exclusions::{Exclusion, ExclusionState};
 pub use history::{History, OldRowsRemoval, RunSummary, SealedRun, StreamRun};
+pub use liveness::Liveness;
 pub use read_logs::ReadLog;
 pub use row_erasures::{ErasedKey, ErasedRows, KeyTags, RowErasure, RowErasures};
 pub(crate) use row_erasures::{check_key_count, no_erasure};
@@ -60,6 +62,7 @@ pub struct Rows {
     stored: StoredRuns,
     erasures: Arc<RowErasures>,
     read_logs: BTreeMap<Name, ReadLog>,
+    liveness: liveness::LivenessOfViews,
 }
 
 /// A view version and its canonical columns.
@@ -329,6 +332,7 @@ impl Rows {
     pub(crate) fn remove(&mut self, histories: &BTreeSet<HistoryId>, batch: &mut KvBatch) {
         self.views.retain(|_, view| !histories.contains(&view.definition.history));
         self.copies.retain(|copy, _| !histories.contains(copy));
+        self.forget_liveness_of_removed_views(batch);
         for id in histories {
             self.freeze_one(*id);
             let Some(history) = self.histories.get_mut(id) else { continue };

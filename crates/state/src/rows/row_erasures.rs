@@ -234,11 +234,12 @@ impl Rows {
         &self.erasures
     }
 
-    /// Checks that all views of a write exist, and that its writer knew all erasures.
+    /// Checks that all views of a write exist, that its writer knew all erasures, and that it has no history for a live view.
     pub(crate) fn check_write(&self, write: &PreparedWrite) -> Result<()> {
         // In the order in which other nodes find the errors. They prepare the rows with the views first.
         write.parts.iter().try_for_each(|part| self.schema(part.view).map(|_| ()))?;
-        self.erasures.check_begun(write.erasures)
+        self.erasures.check_begun(write.erasures)?;
+        write.parts.iter().try_for_each(|part| self.check_timing(part.view, part.timing))
     }
 
     /// Begins an erasure. Returns its number.

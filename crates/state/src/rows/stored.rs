@@ -147,6 +147,7 @@ impl Rows {
             Ok(())
         })?;
         rows.restore_erasures(kv, tree)?;
+        rows.restore_liveness(kv, tree)?;
         let mut runs: BTreeMap<RunKey, StreamRun> = BTreeMap::new();
         scan_kind(kv, tree, layout::RUN_SUMMARY, |key, value| {
             let summary = codec::decode("summary of a run", value)?;

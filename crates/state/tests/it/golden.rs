@@ -88,7 +88,7 @@ fn commands() -> Vec<Command> {
         }),
         Command::OpenSession { resume: None },
         Command::OpenSession { resume: Some(SessionId(7)) },
-        Command::Write(Write { view: ViewId(3), rows: vec![0xff, 0].into() }),
+        Command::Write(Write { view: ViewId(3), rows: vec![0xff, 0].into(), timing: None }),
         Command::Freeze(vec![HistoryId(2), HistoryId(3)]),
         Command::Seal(Seal {
             run: RunKey { history: HistoryId(2), run: RunNumber(6) },
@@ -106,6 +106,7 @@ fn commands() -> Vec<Command> {
             filled_from: None,
             restates: None,
             kind: None,
+            timing: None,
             copies: None,
         }),
         Command::Compact(Compact { history: HistoryId(2), inputs: vec![1, 2], output: segment(2, 1, 5) }),
@@ -207,6 +208,7 @@ fn commands() -> Vec<Command> {
             filled_from: Some(FilledFrom { view: ViewId(1), up_to: TimestampUs(4) }),
             restates: None,
             kind: None,
+            timing: None,
             copies: None,
         }),
         Command::Remove(Remove {
@@ -217,8 +219,8 @@ fn commands() -> Vec<Command> {
             rows_only: None,
         }),
         Command::WriteAll(vec![
-            Write { view: ViewId(3), rows: vec![0xff, 0].into() },
-            Write { view: ViewId(2), rows: vec![0xfe].into() },
+            Write { view: ViewId(3), rows: vec![0xff, 0].into(), timing: None },
+            Write { view: ViewId(2), rows: vec![0xfe].into(), timing: None },
         ]),
         Command::RemoveOldRows(RemoveOldRows {
             history: HistoryId(2),
@@ -253,6 +255,7 @@ fn commands() -> Vec<Command> {
             filled_from: None,
             restates: None,
             kind: None,
+            timing: None,
             copies: None,
         }]),
         Command::RaiseLevel(RaiseLevel {

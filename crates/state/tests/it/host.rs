@@ -189,6 +189,7 @@ pub(crate) fn load(view: u32, files: &[u8], again: bool) -> Command {
         filled_from: None,
         restates: None,
         kind: None,
+        timing: None,
         copies: None,
     })
 }
@@ -205,7 +206,7 @@ pub(crate) fn in_session(
 
 /// A write of rows, each given as (id, event time, `x`).
 pub(crate) fn write(view: u32, rows: &[(&str, i64, i64)]) -> Command {
-    Command::Write(Write { view: ViewId(view), rows: encoded(rows).into() })
+    Command::Write(Write { view: ViewId(view), rows: encoded(rows).into(), timing: None })
 }
 
 pub(crate) fn encoded(rows: &[(&str, i64, i64)]) -> Vec<u8> {

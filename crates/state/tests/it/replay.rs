@@ -32,7 +32,7 @@ fn rejected_commands_leave_no_rows() {
     let run = RunKey { history: HistoryId(1), run: RunNumber(0) };
     let output = segment(1, 1, 1);
     let compact = Compact { history: HistoryId(1), inputs: vec![0], output: output.clone() };
-    let damaged = |rows: Vec<u8>| Command::Write(Write { view: ViewId(1), rows: rows.into() });
+    let damaged = |rows: Vec<u8>| Command::Write(Write { view: ViewId(1), rows: rows.into(), timing: None });
     let refused = [
         host.write(1, &[(&too_long, 1, 1)]),
         host.write(9, &[("a", 1, 1)]),
@@ -105,9 +105,9 @@ proptest! {
             let bytes = encoded(&rows);
             let batch = decode_rows(&bytes.clone().into(), schema.arrow(), IpcLimits::PUSH).expect("decodes");
             let rows = PreparedRows::of(batch, &schema).expect("canonical");
-            let part = PreparedPart { view: ViewId(view), bytes: bytes.len(), rows };
+            let part = PreparedPart { view: ViewId(view), bytes: bytes.len(), rows, timing: None };
             let write = PreparedWrite { agent: hash(1), position: None, erasures: 0, parts: vec![part] };
-            answers.push((first, apply_write(&mut prepared.store, at, &write).expect("no damage")));
+            answers.push((first, apply_write(&mut prepared.store, at, &write, &mut KvBatch::new()).expect("no damage")));
         }
         for (first, second) in answers {
             prop_assert_eq!(first, second);
@@ -125,8 +125,11 @@ proptest! {
 fn rows_for_several_histories_are_written_together_or_not_at_all() {
     let mut host = Host::new();
     let write = |views: &[u32]| {
-        let write =
-            |view: &u32| Write { view: ViewId(*view), rows: encoded(&[("a", 1, 1), ("b", 2, 2)]).into() };
+        let write = |view: &u32| Write {
+            view: ViewId(*view),
+            rows: encoded(&[("a", 1, 1), ("b", 2, 2)]).into(),
+            timing: None,
+        };
         Command::WriteAll(views.iter().map(write).collect())
     };
     let rows = |host: &Host| -> Vec<usize> {

@@ -18,7 +18,10 @@ use lineate_segment::{
     schema::ViewSchema,
     versions::{RowOrder, has_late_changes},
 };
-use lineate_state::{catalog::watches::holds_rows_of, command::LoadKind};
+use lineate_state::{
+    catalog::watches::holds_rows_of,
+    command::{LoadKind, WriteTiming},
+};
 use lineate_types::{Action, ErrorKind, Problem, Revision, TimestampUs, ViewDefinition, limits, phrase};
 
 use super::files::{RecordedLoad, refusal};
@@ -107,6 +110,7 @@ impl Remainder {
             erased: ErasedRows::Absent,
             // The view has accepted these rows before.
             rules: RuleCheck::Skipped,
+            timing: WriteTiming::Kept,
             // The reader lets each copy state when its original became known.
             dating: Dating::Kept,
         };

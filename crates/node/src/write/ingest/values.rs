@@ -17,7 +17,7 @@ use lineate_replica::{
 use lineate_segment::{schema::ViewSchema, versions::sort_keys};
 use lineate_state::{
     Refusal,
-    command::{FilledFrom, LoadKind},
+    command::{FilledFrom, LoadKind, WriteTiming},
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
@@ -211,6 +211,7 @@ impl ValueFill {
         let policy = LoadPolicy {
             erased: ErasedRows::LeaveOutByOwnKey(erased),
             rules: RuleCheck::Skipped,
+            timing: WriteTiming::Kept,
             dating: Dating::Kept,
         };
         let (files, progress) = (&self.sources.files, &self.progress);
@@ -246,6 +247,7 @@ impl ValueFill {
             // A new value can be the key of an erased person.
             erased: ErasedRows::LeaveOut(erased),
             rules: RuleCheck::OfCopies(Screen::of(replica, view, erased)?),
+            timing: WriteTiming::Kept,
             // A copy takes the place of its original, for all labels.
             dating: Dating::Kept,
         };

@@ -134,7 +134,7 @@ impl StateMachine for Machine {
         self.is_whole = false;
         let answer = match (step, prepared) {
             (Some(step), _) => apply_step(&mut parts, position, step, &mut self.batch)?,
-            (None, Some(write)) => apply_write(&mut parts, position, write)?,
+            (None, Some(write)) => apply_write(&mut parts, position, write, &mut self.batch)?,
             (None, None) => apply(&mut parts, position, &payload, &mut self.batch)?,
         };
         let is_to_be_hashed = parts.is_to_be_hashed;

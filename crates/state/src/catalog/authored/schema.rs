@@ -14,6 +14,9 @@ use super::{
 /// Stands for [`lineate_types::Name`].
 pub(super) enum Name {}
 
+/// Stands for [`lineate_types::CountsFrom`].
+pub(super) enum CountsFrom {}
+
 /// Stands for [`lineate_types::Past`].
 pub(super) enum Past {}
 
@@ -60,6 +63,10 @@ written_as!(CreatedTime, String::json_schema);
 written_as!(
     NaiveTimes,
     |_| json_schema!({"type": "string", "pattern": "^[uU][tT][cC]$", "examples": ["utc"]})
+);
+written_as!(
+    CountsFrom,
+    |_| json_schema!({"type": "string", "pattern": "^(own_time|arrival)$", "examples": ["own_time", "arrival"]})
 );
 written_as!(
     Past,

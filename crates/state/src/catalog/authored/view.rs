@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{FileOptions, KnownAfter, Name, Past, ViewDefinition};
+use lineate_types::{CountsFrom, DurationUs, FileOptions, KnownAfter, Name, Past, ViewDefinition};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Accept, Aggregate, Feature, Files, Identity, QueryPlan, Refresh, Source};
@@ -28,13 +28,19 @@ pub struct View {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<super::schema::Name>"))]
     pub event_time: Option<Name>,
-    /// When a row became known: a column, or the event time plus a delay, such as `date + 1d`. Without it, training sets assume that a
-    /// row was known at its event time.
+    /// When a row became known: a column, or the event time plus a delay, such as `date + 1d`. Default: its event time.
+    /// Once the view is live, no row counts before it arrived.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_time: Option<CreatedTime>,
+    /// With `own_time`, every row counts from its created time, and the view never becomes live. With `arrival`, the view is live at
+    /// once. Default: it becomes live with the first row that happened after its first write. Changing `counts_from` makes no new
+    /// version, and a file that omits it leaves it as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<super::schema::CountsFrom>"))]
+    pub counts_from: Option<CountsFrom>,
     /// From when a correction or deletion counts if it leaves its created time alone. With `keep`, it counts from when it is
     /// written. With `restate`, it replaces the old row for earlier labels too. This concerns pushes and loads that do not choose
-    /// themselves; a source always keeps the past. Default: pushes keep it, and loads restate it. Changing `past` makes no new version,
+    /// themselves; a source always keeps the past. Default: `keep`. Changing `past` makes no new version,
     /// and a file that omits it leaves it as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<super::schema::Past>"))]
@@ -164,6 +170,21 @@ pub enum CreatedTime {
 impl CreatedTime {
     /// The column of a created time that follows from the event time.
     pub(in crate::catalog) const KNOWN_AT: &str = "known_at";
+    /// The delay of a view that states no created time.
+    pub(in crate::catalog) const NO_DELAY: KnownAfter = KnownAfter::Duration(DurationUs(0));
+
+    /// The column of the created time of a view that states none. It is `known_at`, with a number if the data has such a column: that
+    /// can mean anything, so it does not date the rows unless the view says so.
+    pub(in crate::catalog) fn default_column(view: &ViewDefinition) -> Name {
+        let keys = view.keys.iter().map(|key| &key.name).chain([&view.event_time]);
+        let columns = keys.chain(view.features.iter().map(|feature| &feature.name));
+        let taken: Vec<&str> =
+            columns.flat_map(|name| [name.as_str(), view.source_of(name).unwrap_or_default()]).collect();
+        let numbered = (2_u32..).map(|number| format!("{}_{number}", Self::KNOWN_AT));
+        let mut names = std::iter::once(Self::KNOWN_AT.to_owned()).chain(numbered);
+        let free = names.find(|name| !taken.contains(&name.as_str()));
+        free.and_then(|name| Name::new(name).ok()).expect("invariant: few names are taken, and each is valid")
+    }
 }
 
 impl Serialize for CreatedTime {
@@ -219,6 +240,7 @@ impl View {
             entity: None,
             event_time: None,
             created_time: None,
+            counts_from: None,
             past: None,
             ttl: None,
             retention: None,
@@ -328,6 +350,7 @@ impl View {
             self.event_time.is_none() && self.from.keys().any(|name| name.as_str() == EVENT_TIME);
         let fields = [
             ("created_time", self.created_time.is_some()),
+            ("counts_from", self.counts_from.is_some()),
             ("ttl", self.ttl.is_some()),
             ("retention", self.retention.is_some()),
             ("identity", self.identity.is_some()),
@@ -384,6 +407,7 @@ impl View {
             ("features", self.features.is_some()),
             ("identity", self.identity.is_some()),
             ("past", self.past.is_some()),
+            ("counts_from", self.counts_from.is_some()),
             ("unique_ids", self.unique_ids.is_some()),
             ("rules", !self.rules.is_empty()),
             ("fresh", self.fresh.is_some()),

@@ -34,7 +34,8 @@ impl Export<'_> {
             entity: (!has_implied_entity).then(|| view.entity.clone()),
             event_time,
             // A view keeps its `past` when it loses its created time, but a file cannot state one without the other.
-            past: created_time.as_ref().and(catalog.past_of(view)),
+            past: view.created_time.as_ref().and(catalog.past_of(view)),
+            counts_from: catalog.counts_from_of(view).filter(|_| !view.is_timeless()),
             created_time,
             ttl: text(view.ttl),
             retention: text(view.retention),
@@ -102,12 +103,17 @@ fn written_columns(view: &ViewDefinition, descriptions: &BTreeMap<String, String
     } else {
         Some(view.event_time.clone())
     };
-    let created_time = view.created_time.as_ref().map(|column| match view.known_after() {
+    let created_time = view.created_time.as_ref().and_then(|column| match view.known_after() {
+        // That is the default, so a file need not state it.
+        Some(CreatedTime::NO_DELAY) if view.can_be_live() && *column == CreatedTime::default_column(view) => {
+            from.remove(column);
+            None
+        }
         Some(known_after) if column.as_str() == CreatedTime::KNOWN_AT => {
             from.remove(column);
-            CreatedTime::After(view.event_time.clone(), known_after)
+            Some(CreatedTime::After(view.event_time.clone(), known_after))
         }
-        _ => CreatedTime::Column(column.clone()),
+        _ => Some(CreatedTime::Column(column.clone())),
     });
     let naive_times = view.naive_times_are_utc.then_some(NaiveTimes::Utc);
     WrittenColumns { event_time, created_time, naive_times, from, features: Some(features) }

@@ -19,6 +19,7 @@ use crate::{
         history,
         renames::Takeovers,
         retention,
+        watches::holds_rows_of,
     },
 };
 
@@ -184,7 +185,7 @@ impl Planner<'_> {
             .into());
         }
         check_unique("column", columns)?;
-        Ok(ViewDefinition {
+        let view = ViewDefinition {
             id: self.catalog.next_view(),
             history: self.catalog.next_history(),
             project: self.project.clone(),
@@ -203,7 +204,30 @@ impl Planner<'_> {
             computation: None,
             files: authored.file_options()?,
             revision: self.revision_of(&authored.name),
-        })
+        };
+        Ok(self.with_rule_of_time(view))
+    }
+
+    /// Gives a view the created time that its revision needs. Held rows follow the view that they wait for, since one write has both.
+    fn with_rule_of_time(&self, mut view: ViewDefinition) -> ViewDefinition {
+        let awaited = holds_rows_of(&view).and_then(|name| Name::new(name).ok());
+        let awaited = awaited.and_then(|name| self.catalog.view_versions(&self.project, &name).pop());
+        if let Some(awaited) = awaited
+            && awaited.revision.counts_live_rows_from_arrival()
+                != view.revision.counts_live_rows_from_arrival()
+        {
+            view.revision = awaited.revision;
+        }
+        let has_event_times = !awaited.unwrap_or(&view).is_timeless();
+
+        // The default is a delay of zero. Live rows need its column, to leave it empty.
+        if view.revision.counts_live_rows_from_arrival() && has_event_times && view.created_time.is_none() {
+            let column = CreatedTime::default_column(&view);
+            let source = ViewDefinition::after(&view.event_time, CreatedTime::NO_DELAY);
+            view.sources.get_or_insert_default().insert(column.clone(), source);
+            view.created_time = Some(column);
+        }
+        view
     }
 
     fn add_view(

@@ -109,10 +109,11 @@ impl Planner<'_> {
         }
         let holds = rules.iter().any(|rule| rule.otherwise == Action::Hold);
 
-        // A file that omits `past` or `unique_ids` keeps them, so that an earlier client or an old file cannot change how rows are dated.
-        check_past_and_unique_ids(authored, &view)?;
+        // A file that omits these settings keeps them, so that an earlier client or an old file cannot change how rows are dated.
+        check_dating_settings(authored, &view)?;
         let present = self.before.view_watch(&view);
         let past = authored.past.or(present.and_then(|watch| watch.past));
+        let counts_from = authored.counts_from.or(present.and_then(|watch| watch.counts_from));
         let unique_ids = authored
             .unique_ids
             .or(present.and_then(|watch| watch.unique_ids))
@@ -129,8 +130,10 @@ impl Planner<'_> {
             }
         }
 
-        let watch = (!rules.is_empty() || fresh.is_some() || past.is_some() || unique_ids.is_some())
-            .then(|| Watch::View(ViewWatch { view: view.name.clone(), rules, fresh, past, unique_ids }));
+        let has_dating_settings = past.is_some() || unique_ids.is_some() || counts_from.is_some();
+        let watch = (!rules.is_empty() || fresh.is_some() || has_dating_settings).then(|| {
+            Watch::View(ViewWatch { view: view.name.clone(), rules, fresh, past, unique_ids, counts_from })
+        });
         let (mut kind, mut details) = self.set_watch(format!("view:{}", view.name), watch);
         let accepted = self.accept_for_view(&view, &authored.accept)?;
         if !accepted.is_empty() {
@@ -272,7 +275,7 @@ impl Planner<'_> {
 }
 
 /// Checks that the `past` and the `unique_ids` that a file states have a meaning for its view.
-fn check_past_and_unique_ids(authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
+fn check_dating_settings(authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
     let why = if authored.past.is_some() && view.created_time.is_none() {
         phrase!(
             "`past` needs a `created_time`, since without one every correction reaches earlier labels; add one, such as \

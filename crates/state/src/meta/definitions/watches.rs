@@ -45,6 +45,9 @@ impl Meta {
             if watch.as_ref().is_some_and(Watch::has_past_or_unique_ids) {
                 self.check_level(Level::KEPT_PAST, "a view with `past` or `unique_ids`")?;
             }
+            if watch.as_ref().is_some_and(Watch::has_counts_from) {
+                self.check_level(Level::V0_20, "a view with `counts_from`")?;
+            }
             if matches!(watch, Some(Watch::Accept(_))) {
                 self.check_level(Level::KEPT_PAST, "a view or service with `accept`")?;
             }
