@@ -97,6 +97,11 @@ properties! {
         /// Whether a view with an event time always has a created time, and can become live. Its live rows have an empty created time, and
         /// so count from their commit. Otherwise a row counts from its own times, however late it comes.
         counts_live_rows_from_arrival,
+        /// Whether a refresh of a live derived view reads all rows that have arrived, and counts from its commit. Otherwise it reads only
+        /// those that were known at its time.
+        refreshes_from_arrival,
+        /// Whether a lookup of events gets the latest event that is not deleted. Otherwise a deletion of the latest one hides its key.
+        skips_deleted_events,
         /// Whether rare forms have their right values, such as `regexp_instr` with a group and a later match, or the distance of vectors
         /// whose squares overflow. Otherwise they keep the mistakes of `DataFusion` 55.
         corrects_rare_forms,
