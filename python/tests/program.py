@@ -11,8 +11,10 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -207,6 +209,13 @@ def serving(
         process.kill()
         process.wait()
         process.stdout.close()
+
+
+def clock_at(now: datetime) -> dict[str, str]:
+    """The variables of a server whose clock starts at this time. It needs `faketime`, and then `accept-clock`."""
+    library = subprocess.check_output(["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"], text=True).strip()
+    offset = f"{now.timestamp() - time.time():+.0f}"
+    return {"LD_PRELOAD": library, "FAKETIME": offset, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ import json
 import os
 import warnings
 import xml.etree.ElementTree as ElementTree
+from datetime import UTC, datetime
 
 import notebook
 from program import ROOT, binary
@@ -50,6 +51,28 @@ def test_the_tutorial_runs_twice_in_one_kernel_with_equal_results_and_no_warning
             results.append((stored, lookup, names["frame"].to_csv(), names["auc"], names["load"].node))
     assert [str(one.message) for one in caught] == [] and caplog.messages == []
     assert results[0] == results[1] and results[0][0].num_rows == len(names["purchases"])
+
+
+def test_the_tutorial_gives_the_values_of_a_fresh_store_each_time_if_its_data_ends_now(tmp_path, monkeypatch):
+    """The last rows of a later run have happened after the first write, which must not make the view live."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("LINEATE_BIN", str(binary()))
+    monkeypatch.setattr("lineate.withdrawals.is_confirmed", lambda _: True)
+    fixed_start = json.dumps('pd.Timestamp("2024-01-01", tz="UTC")')[1:-1]
+    assert fixed_start in TUTORIAL.read_text()
+    recent = tmp_path / "recent.ipynb"
+    recent.write_text(TUTORIAL.read_text().replace(fixed_start, "pd.Timestamp.now('UTC') - pd.Timedelta(days=119)"))
+
+    names, values, loads = {}, [], set()
+    for _ in range(3):
+        began = datetime.now(UTC)
+        notebook.run(recent, names)
+        assert names["purchases"]["date"].max() >= began
+        assert names["seen"].notna().all(axis="columns").mean() > 0.5
+        values.append(names["seen"].to_csv())
+        loads.add(names["load"].node)
+    # The store of the first run is a fresh one.
+    assert values == [values[0]] * 3 and len(loads) == 3
 
 
 def test_a_drawing_holds_names_from_elsewhere_as_text():

@@ -2,15 +2,13 @@
 
 import contextlib
 import shutil
-import subprocess
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import lineate as ln
 import pytest
-from program import serving
+from program import clock_at, serving
 
 CARD = ln.Entity("card", {"card": "int64"})
 SHOP = ln.Entity("shop", {"shop": "int64"})
@@ -37,9 +35,7 @@ def define(store: ln.Store, *summed: str) -> None:
 @contextlib.contextmanager
 def running_at(directory: Path, now: datetime) -> Iterator[ln.Store]:
     """Serves the store with a clock that starts at this time."""
-    library = subprocess.check_output(["faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD"], text=True).strip()
-    offset = f"{now.timestamp() - time.time():+.0f}"
-    with serving(directory, LD_PRELOAD=library, FAKETIME=offset, FAKETIME_DONT_FAKE_MONOTONIC="1") as server:
+    with serving(directory, **clock_at(now)) as server:
         server.client.json("accept-clock", now.isoformat())
         with ln.connect(server.address) as store:
             yield store
