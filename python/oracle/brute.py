@@ -7,6 +7,7 @@ A row is a candidate at time T if its keys are equal, field by field, and
 The winner has the greatest (event_time, created_time, commit_time, ordinal); a winner that is a
 tombstone, no candidate, or a null key give nothing. Python's integers have no end, so `T - L` needs no care.
 A null created_time ranks as the commit time.
+If the view has an `identity`, a tombstone deletes only its own event: the winner is the greatest of the other events.
 """
 
 from collections import defaultdict
@@ -32,9 +33,10 @@ def winners(view: View, log: Log, keys: list[list], times_us: list[int], mode: s
     for number, key in enumerate(zip(*(column.to_pylist() for column in log.keys), strict=True)):
         rows_of_key[key].append(number)
 
+    events = _events(view, log)
     found = []
     for time_us, key in zip(times_us, zip(*keys, strict=True), strict=True):
-        best, best_rank = None, None
+        candidates = []
         if all(part is not None for part in key):
             for number in rows_of_key.get(key, ()):
                 event, created_us, commit, ordinal, _ = rows[number]
@@ -42,11 +44,21 @@ def winners(view: View, log: Log, keys: list[list], times_us: list[int], mode: s
                     continue
                 if created_us is None:
                     created_us = commit
-                rank = (event, created_us, commit, ordinal)
-                if best_rank is None or rank > best_rank:
-                    best, best_rank = number, rank
-        found.append(None if best is None or rows[best][4] else best)
+                candidates.append(((event, created_us, commit, ordinal), number))
+        # Without an identity, all rows of the key are versions of one thing.
+        greatest = {events[number]: (rank, number) for rank, number in sorted(candidates)}
+        remaining = [(rank, number) for rank, number in greatest.values() if not rows[number][4]]
+        found.append(max(remaining)[1] if remaining else None)
     return found
+
+
+def _events(view: View, log: Log) -> list:
+    """For each row, a value that the versions of its event share. A row with a null in its identity is an event of its own."""
+    times_us = log.event_us.to_pylist()
+    if view.identity is None:
+        return [None] * len(times_us)
+    named = zip(times_us, *(log.features[name].to_pylist() for name in view.identity), strict=True)
+    return [number if None in name else name for number, name in enumerate(named)]
 
 
 def _is_candidate(view: View, event, created, commit, time_us, mode: str, snapshot_us: int | None) -> bool:

@@ -56,7 +56,8 @@ def training_set(
         log = log_of(view.events or view)
         if view.events:
             return Windows(view, log, keys, times_us.to_pylist(), view_mode, snapshot_us).feature
-        if engine == "brute":
+        # The window takes a tombstone for the end of its key.
+        if engine == "brute" or (view.identity is not None and pc.any(log.deleted).as_py()):
             listed = [key.to_pylist() for key in keys]
             found = brute.winners(view, log, listed, times_us.to_pylist(), view_mode, snapshot_us)
             rows = pa.array(found, pa.int64())

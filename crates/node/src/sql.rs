@@ -15,7 +15,7 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{future::BoxFuture, stream::BoxStream};
 use lineate_replica::expressions::CompileExpression;
-use lineate_segment::segment::TimeRange;
+use lineate_segment::{matcher::ReadTime, segment::TimeRange};
 use lineate_types::{HistoryId, Name, Principal, Revision, TimestampUs, ViewDefinition, ViewId};
 use tokio_util::sync::CancellationToken;
 
@@ -74,6 +74,8 @@ pub struct Derivation {
     pub views: Vec<ViewDefinition>,
     /// The time.
     pub at: TimestampUs,
+    /// See [`ReadTime::known_by`].
+    known_by: TimestampUs,
     revision: Revision,
     found: Mutex<FoundInputs>,
     warnings: Mutex<QueryDoubts>,
@@ -235,10 +237,11 @@ pub struct QueryDoubts {
 }
 
 impl Derivation {
-    pub(crate) fn revised(views: Vec<ViewDefinition>, at: TimestampUs, revision: Revision) -> Arc<Self> {
+    pub(crate) fn revised(views: Vec<ViewDefinition>, time: ReadTime, revision: Revision) -> Arc<Self> {
         Arc::new(Self {
             views,
-            at,
+            at: time.at,
+            known_by: time.known_by,
             revision,
             found: Mutex::default(),
             warnings: Mutex::default(),
@@ -247,6 +250,11 @@ impl Derivation {
             scanned_times: Mutex::default(),
             scanned_histories: Mutex::default(),
         })
+    }
+
+    /// The rows that the query sees.
+    pub fn read_time(&self) -> ReadTime {
+        ReadTime { at: self.at, known_by: self.known_by }
     }
 
     /// The rules by which the query is read.

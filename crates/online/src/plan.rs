@@ -17,7 +17,7 @@ use lineate_replica::{
     expressions::CompileExpression,
     read::{KeyFromFeature, ServicePlan, ViewPlan},
 };
-use lineate_segment::ipc::encode_schema;
+use lineate_segment::{ipc::encode_schema, matcher::RemainingEvents};
 use lineate_state::{catalog::Catalog, meta::Meta};
 use lineate_types::{
     DataType, Hash, KeyMapping, KeyType, Name, ServiceDefinition, ServiceFeature, VersionedName,
@@ -135,6 +135,8 @@ pub(crate) struct PlannedView {
     pub(crate) key_features: Vec<PlannedKey>,
     /// Set if one of those is a list.
     pub(crate) list: Option<PlannedList>,
+    /// Whether a tombstone only deletes its own event, so that an earlier one can answer.
+    pub(crate) skips_deleted_events: bool,
 }
 
 /// How the rows for a list of keys become the row of an entity.
@@ -233,6 +235,7 @@ impl LookupPlan {
                 keys: position_of(&mut key_makers, sent_parts(view), |one, other| one == other),
                 key_features: key_features.ok_or_else(missing)?,
                 list,
+                skips_deleted_events: RemainingEvents::of(&view.view).is_some(),
             });
         }
         let hidden: Vec<PlannedColumn> =

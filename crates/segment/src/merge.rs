@@ -21,7 +21,7 @@ use lineate_types::HistoryId;
 
 pub use current_rows::CurrentRows;
 pub use marked_rows::MarkedRows;
-pub use scan::{Scan, ScannedKeys};
+pub use scan::{LatestRows, Scan, ScannedKeys};
 pub use search::Search;
 
 use crate::{

@@ -21,7 +21,7 @@ use lineate_node::{
     ForeignKey, Node, PredictionLog, ReferringRows, ServicePlan, ViewPlan, WantedEntity, WantedKeys,
     spawn_low_priority,
 };
-use lineate_segment::{matcher::Visibility, versions::RowOrder};
+use lineate_segment::matcher::Visibility;
 use lineate_state::{command::CreateDataset, meta::DatasetState};
 use lineate_types::{
     DurationUs, EntityKey, Feature, HistoryId, MatchMode, Pooling, TimestampUs, VersionedName, ViewDefinition,
@@ -373,9 +373,7 @@ impl Criteria {
                     let at = TimestampUs(times.value(row)).saturating_add(*after);
                     let is_found = |key: EntityKey| match loss {
                         Loss::Row => rows.has_label(key.as_bytes(), at, visibility),
-                        Loss::Values(_) => {
-                            rows.has_winner(key.as_bytes(), at, visibility, RowOrder::of(&plan.view))
-                        }
+                        Loss::Values(_) => rows.has_winner(key.as_bytes(), at, visibility, &plan.view),
                     };
                     if key.is_some_and(is_found) {
                         marks.add(first + row, loss)?;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use lineate_segment::matcher::ReadTime;
 use lineate_types::{ViewDefinition, ViewId};
 
 use crate::{
@@ -34,7 +35,7 @@ pub async fn views_keeping_keys_apart(
         if !inputs.iter().all(|input| has_only_entity(input, keys)) {
             continue;
         }
-        let derivation = Derivation::revised(inputs, node.time().now(), view.revision);
+        let derivation = Derivation::revised(inputs, ReadTime::at(node.time().now()), view.revision);
         let query = Query::of_derived_view(&view.project, &derived.sql, derivation.clone());
         let Ok(planned) = engine.plan(query).await else { continue };
         let passed = derivation.passed_keys().clone();

@@ -16,6 +16,7 @@ use lineate_replica::{
     read::{ViewRows, WantedRows},
 };
 use lineate_segment::{
+    matcher::ReadTime,
     schema::{EntityKeys as KeyEncoder, ViewSchema, arrow_type},
     segment::TimeRange,
 };
@@ -46,6 +47,8 @@ pub(super) struct ErasedKeyFilter {
     origins: Vec<KeyOrigin>,
     /// From the first erasure of the store to the time of the refresh.
     event_times: TimeRange,
+    /// The rows that the refresh sees.
+    read: ReadTime,
     /// The snapshot of the refresh.
     up_to: TimestampUs,
     /// The erased keys that have come back. They are only read if the result has an erased key.
@@ -61,7 +64,7 @@ impl ErasedKeyFilter {
         node: &Node,
         engine: &Arc<dyn SqlEngine>,
         view: &ViewDefinition,
-        at: TimestampUs,
+        read: ReadTime,
         up_to: TimestampUs,
     ) -> Result<Option<Self>> {
         if view.keys.is_empty() {
@@ -69,7 +72,7 @@ impl ErasedKeyFilter {
         }
         let erased = node.replica().erased_keys().await?;
         let first_erasure = erased.erasures().keys().map(|(_, key)| key.until).min();
-        let Some(first_erasure) = first_erasure.filter(|time| *time < at) else { return Ok(None) };
+        let Some(first_erasure) = first_erasure.filter(|time| *time < read.at) else { return Ok(None) };
         let copied = key_origins(node, engine, view).await?;
         let is_copied = copied.is_some();
         let mut origins = copied.unwrap_or_default();
@@ -111,7 +114,8 @@ impl ErasedKeyFilter {
             keys: view.keys.clone(),
             erased: erased.of_entity(&view.project, &view.entity),
             origins,
-            event_times: TimeRange { min: first_erasure, max: at },
+            event_times: TimeRange { min: first_erasure, max: read.at },
+            read,
             up_to,
             returned: None,
         }))
@@ -152,26 +156,21 @@ impl ErasedKeyFilter {
             let mut columns = vec![schema.event_time(), schema.deleted(), schema.arrow().fields().len()];
             let first_key = columns.len();
             columns.extend_from_slice(positions);
-            rows.for_refresh(self.event_times.max).read(
-                0..limits::BUCKETS,
-                &columns,
-                None,
-                &mut |batch| {
-                    cancellation.check()?;
-                    let happened = batch.column(0).as_primitive::<TimestampMicrosecondType>();
-                    let deleted = batch.column(1).as_boolean();
-                    let written = batch.column(2).as_primitive::<TimestampMicrosecondType>();
-                    let mut keys = Vec::new();
-                    for (values, key) in batch.columns().iter().skip(first_key).zip(&self.keys) {
-                        keys.push(cast(values, &arrow_type(&key.key_type.data_type()))?);
+            rows.for_refresh(self.read).read(0..limits::BUCKETS, &columns, None, &mut |batch| {
+                cancellation.check()?;
+                let happened = batch.column(0).as_primitive::<TimestampMicrosecondType>();
+                let deleted = batch.column(1).as_boolean();
+                let written = batch.column(2).as_primitive::<TimestampMicrosecondType>();
+                let mut keys = Vec::new();
+                for (values, key) in batch.columns().iter().skip(first_key).zip(&self.keys) {
+                    keys.push(cast(values, &arrow_type(&key.key_type.data_type()))?);
+                }
+                self.visit_erased(&keys, |row, key, erased_at| {
+                    if !deleted.value(row) && happened.value(row).min(written.value(row)) > erased_at.0 {
+                        returned.insert(key.to_vec());
                     }
-                    self.visit_erased(&keys, |row, key, erased_at| {
-                        if !deleted.value(row) && happened.value(row).min(written.value(row)) > erased_at.0 {
-                            returned.insert(key.to_vec());
-                        }
-                    })
-                },
-            )?;
+                })
+            })?;
         }
         Ok(returned)
     }

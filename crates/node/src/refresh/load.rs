@@ -14,6 +14,7 @@ use super::{
     foreign_tombstones, removed_rows,
     steps::{KnownFrom, Step, StepCause, inputs, next_period},
     timeline::RefreshTimes,
+    timing::RefreshTiming,
 };
 use crate::{
     Error, Node, Result,
@@ -81,6 +82,8 @@ struct RunningRefresh {
     derivation: Arc<Derivation>,
     /// The period of the schedule that it completes.
     period: Option<TimestampUs>,
+    /// Whether it is no backfill.
+    is_live: bool,
 }
 
 /// Carries out one refresh, all or nothing, unless it is done. `skipped` is the last period that its view has skipped.
@@ -107,13 +110,14 @@ pub(super) async fn run(
         return Ok(StepOutcome::AlreadyDone);
     }
     let period = next_period(&node.meta().read(), view.history, skipped, now).filter(|period| *period == at);
-    let erased = ErasedKeyFilter::of(node, engine, view, at, change.snapshot.at()).await?;
+    let RefreshTiming { read, is_live } = RefreshTiming::of(node.replica(), &step, change.snapshot.at());
+    let erased = ErasedKeyFilter::of(node, engine, view, read, change.snapshot.at()).await?;
     let inputs = inputs(&node.meta().read(), view);
-    let derivation = Derivation::revised(inputs, at, view.revision);
+    let derivation = Derivation::revised(inputs, read, view.revision);
     let query = Query::of_derived_view(&view.project, &derived.sql, derivation.clone());
     let scanned = query.scanned.clone();
     let result = engine.run(Query { up_to: Some(change.snapshot.at()), ..query }).await?;
-    let running = RunningRefresh { step, change, result, erased, scanned, derivation, period };
+    let running = RunningRefresh { step, change, result, erased, scanned, derivation, period, is_live };
     let finishing =
         |cancellation| async move { spawn_blocking(move || running.finish(&cancellation)).await? };
     node.tasks().work(finishing).await
@@ -122,7 +126,7 @@ pub(super) async fn run(
 impl RunningRefresh {
     /// Blocks until the rows are committed.
     fn finish(self, cancellation: &Cancellation) -> Result<StepOutcome> {
-        let Self { step, mut change, mut result, mut erased, scanned, derivation, period } = self;
+        let Self { step, mut change, mut result, mut erased, scanned, derivation, period, is_live } = self;
         let Step { at, known, .. } = step;
         // A new leader skips the same periods again, so it must not compute their results.
         if matches!(step.cause, StepCause::Schedule(_))
@@ -134,6 +138,7 @@ impl RunningRefresh {
         let now = change.replica.commands.clock_corrections().time_of(change.snapshot.at());
         let created = match known {
             KnownFrom::Commit => None,
+            KnownFrom::EventTime if is_live => None,
             KnownFrom::EventTime => Some(at),
             // Not null, which would rank below the created time of the rows that it replaces.
             KnownFrom::Now => {

@@ -1,7 +1,8 @@
 //! Derived views: plans their queries, and refreshes them (`docs/derived-views.md`).
 //!
 //! A refresh is a bulk load whose rows come from a query. Invariants:
-//! - it reads only what was visible at its time, and its derived inputs are refreshed before it;
+//! - it reads only rows that had happened by its time, and were known when it begins to count (`timing`);
+//! - its derived inputs are refreshed before it;
 //! - its one command expects the position that was read before the query, so no refresh is committed twice;
 //! - a label gets the result of one refresh for all keys, in any order of refreshes and withdrawals (`change`).
 //!
@@ -20,6 +21,7 @@ mod rows;
 mod skipped;
 mod steps;
 mod timeline;
+mod timing;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,6 +47,7 @@ use change::HistoryChange;
 pub use erased_keys::views_leaving_out_erased_keys;
 use load::StepOutcome;
 pub use load::{RefreshContext, Refreshed};
+pub use outdated::Outdating;
 pub use queries::plan_queries;
 use skipped::SkippedPeriods;
 pub use skipped::period_at_risk;
@@ -93,6 +96,21 @@ pub fn due_views(node: &Node) -> Vec<ViewDefinition> {
     let is_due =
         |view: &&ViewDefinition| next_period(&meta, view.history, None, now).is_some_and(|at| at <= now);
     meta.catalog().scheduled_views().into_iter().filter(is_due).cloned().collect()
+}
+
+/// Whether a refresh of a project was made from rows that are withdrawn, and can be replaced. This needs no query engine.
+///
+/// # Errors
+/// This node does not lead, or a segment cannot be read.
+pub async fn has_withdrawn_inputs(node: &Node, project: &Name) -> Result<bool> {
+    let views = outdated::derived_views(node.meta().read().catalog(), project, None);
+    for view in views {
+        let (steps, _) = outdated::steps(node, view, Outdating::Withdrawals).await?;
+        if !steps.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Refresher {
@@ -177,7 +195,7 @@ impl Refresher {
         skipped::predict_refusal(node, engine, view, period).await
     }
 
-    /// Computes the refreshes of a project again that a withdrawal or late rows have outdated, inputs first. With a view, only those of the
+    /// Computes the refreshes of a project again that are outdated, inputs first. With a view, only those of the
     /// derived views that are this view or read it, and of their inputs. Returns what was committed, in order.
     ///
     /// # Errors
@@ -187,6 +205,7 @@ impl Refresher {
         context: &RefreshContext,
         project: &Name,
         view: Option<&Name>,
+        causes: Outdating,
     ) -> Result<(Vec<Refreshed>, Vec<Notice>)> {
         let node = &context.node;
         let views = outdated::derived_views(node.meta().read().catalog(), project, view);
@@ -205,7 +224,7 @@ impl Refresher {
                 failed.insert(view.history);
                 continue;
             }
-            match refreshing.outdated(&view, &context.progress).await {
+            match refreshing.outdated(&view, causes, &context.progress).await {
                 Ok(of_view) => notices.extend(of_view),
                 // Otherwise a query that was corrected long ago would keep its later versions outdated.
                 Err(error @ (Error::Query { .. } | Error::Problem(_)))
@@ -273,13 +292,22 @@ impl Refreshing<'_> {
     }
 
     /// Computes the outdated refreshes of one history again.
-    async fn outdated(&mut self, view: &ViewDefinition, progress: &OnProgress) -> Result<Vec<Notice>> {
+    async fn outdated(
+        &mut self,
+        view: &ViewDefinition,
+        causes: Outdating,
+        progress: &OnProgress,
+    ) -> Result<Vec<Notice>> {
         let RefreshContext { node, principal, .. } = self.context;
         progress(Progress { phase: "finding outdated refreshes", ..Progress::default() });
-        let alone = self.refresher.lock_of(view.history).lock_owned().await;
-        let copied = foreign_tombstones::repair(node, principal, view).await?;
-        drop(alone);
-        let (steps, mut notices) = outdated::steps(node, view.clone()).await?;
+        let copied = match causes {
+            Outdating::Withdrawals => 0,
+            Outdating::All => {
+                let _alone = self.refresher.lock_of(view.history).lock_owned().await;
+                foreign_tombstones::repair(node, principal, view).await?
+            }
+        };
+        let (steps, mut notices) = outdated::steps(node, view.clone(), causes).await?;
         if copied > 0 {
             let message = format!(
                 "refreshes of {view} from an earlier release were copied with corrected deletions, and no longer hide keys or mix results"

@@ -9,8 +9,8 @@ use lineate_replica::{
     read::{Snapshot, WantedRows},
 };
 use lineate_segment::{matcher::Visibility, segment::TimeRange};
-use lineate_state::{LoadId, catalog::Catalog};
-use lineate_types::{HistoryId, Name, Notice, NoticeCode, ViewDefinition};
+use lineate_state::{LoadId, catalog::Catalog, command::LoadKind, meta::Meta};
+use lineate_types::{HistoryId, Name, Notice, NoticeCode, TimestampUs, ViewDefinition};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -18,11 +18,21 @@ use super::{
     removed_rows::RemovedInputRows,
     steps::{KnownFrom, Step, StepCause},
     timeline::{StoredRefresh, Timeline, visit_ranks},
+    timing::live_from,
 };
 use crate::{
     Node, Result,
     impact::{Verdict, WithdrawalImpact},
 };
+
+/// What counts as outdating a refresh.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outdating {
+    /// Only the withdrawal of rows that it has read.
+    Withdrawals,
+    /// Also late rows, and the wrong tombstones of earlier releases.
+    All,
+}
 
 /// The derived views of a project, the newest version of each history, each after its inputs. With a name, only those that are this view or read
 /// it, and their inputs.
@@ -40,18 +50,24 @@ pub(super) fn derived_views(catalog: &Catalog, project: &Name, name: Option<&Nam
 ///
 /// # Errors
 /// This node does not lead, or a segment cannot be read.
-pub(super) async fn steps(node: &Node, view: ViewDefinition) -> Result<(Vec<Step>, Vec<Notice>)> {
+pub(super) async fn steps(
+    node: &Node,
+    view: ViewDefinition,
+    causes: Outdating,
+) -> Result<(Vec<Step>, Vec<Notice>)> {
     let inputs = super::steps::inputs(&node.meta().read(), &view);
-    let histories: Vec<HistoryId> = inputs.iter().chain([&view]).map(|read| read.history).collect();
+    // A snapshot seals pushed rows, which only the search for late rows needs.
+    let searched = if causes == Outdating::All { inputs.clone() } else { Vec::new() };
+    let histories: Vec<HistoryId> = searched.iter().chain([&view]).map(|read| read.history).collect();
     let (snapshot, replica) = (node.reads().snapshot(None, &histories).await?, node.replica().clone());
     let own_node = node.clone();
     let find = move |cancellation: Cancellation| -> Result<_> {
         let refreshes = Timeline::read(&replica, &snapshot, &view, &cancellation)?.refreshes;
         let mut late = BTreeSet::new();
-        for input in &inputs {
-            add_late_rows(&replica, &snapshot, input, &refreshes, &cancellation, &mut late)?;
+        for input in &searched {
+            add_late_rows(&replica, &snapshot, &view, input, &refreshes, &cancellation, &mut late)?;
         }
-        let mut steps = outdated(&replica, &view, &inputs, &refreshes, &late);
+        let mut steps = outdated(&replica, &view, &refreshes, &late);
         let mut notices = skip_removed(&replica, &view, &inputs, &refreshes, &mut steps);
         notices.extend(beyond_repair(&own_node, &view, &inputs, &refreshes, &steps));
         Ok((steps, notices))
@@ -63,6 +79,7 @@ pub(super) async fn steps(node: &Node, view: ViewDefinition) -> Result<(Vec<Step
 fn add_late_rows(
     replica: &Replica,
     snapshot: &Snapshot,
+    view: &ViewDefinition,
     input: &ViewDefinition,
     refreshes: &[StoredRefresh],
     cancellation: &Cancellation,
@@ -90,20 +107,64 @@ fn add_late_rows(
         late_changes: Default::default(),
     };
     let commits = TimeRange { min: first_read, max: snapshot.at() };
+    let (live_from, now) = (live_from(replica, view), visibility.corrections.time_of(snapshot.at()));
+    let known_copies = copies_of_read_rows(&replica.meta(), view, input);
     visit_ranks(replica, snapshot, input, (commits, last.times.at), cancellation, |rank| {
-        search.add(rank.commit_time, rank.event_time, visibility.visible_at(rank), late);
+        if known_copies.contains(&rank.commit_time) {
+            return;
+        }
+        // If a live refresh is repeated, it sees each row that has happened by its time, and is known now.
+        let known = visibility.visible_at(rank);
+        let first_live = live_from.filter(|_| known <= now).map(|from| from.max(rank.event_time));
+        search.add(rank.commit_time, rank.event_time, first_live.map_or(known, |at| at.min(known)), late);
+    })
+}
+
+/// The histories that the versions of a derived view with one history read. After an upgrade, the stored refreshes have read other ones
+/// than the newest version does.
+fn read_histories(meta: &Meta, history: HistoryId) -> BTreeSet<HistoryId> {
+    let catalog = meta.catalog();
+    let inputs = catalog.views_in(history).flat_map(ViewDefinition::inputs);
+    inputs.filter_map(|input| catalog.view_by_id(input)).map(|input| input.history).collect()
+}
+
+/// The commits that have filled an input with rows which earlier refreshes have read in another history.
+fn copies_of_read_rows(meta: &Meta, view: &ViewDefinition, input: &ViewDefinition) -> BTreeSet<TimestampUs> {
+    let read = read_histories(meta, view.history);
+    let mut commits = BTreeSet::new();
+    for (_, load) in meta.filling_loads_of(input.history) {
+        if let LoadKind::Fill(from) = load.kind()
+            && let Some(source) = meta.catalog().view_by_id(from.view)
+            && source.name == input.name
+            && read.contains(&source.history)
+        {
+            commits.insert(load.commit_time);
+        }
+    }
+    commits
+}
+
+/// Whether the version that has made a refresh reads a history. In doubt, it does.
+fn may_have_read(meta: &Meta, refresh: LoadId, input: HistoryId) -> bool {
+    let catalog = meta.catalog();
+    let made_by = meta.load(refresh).and_then(|load| catalog.view_by_id(load.view));
+    made_by.is_none_or(|view| {
+        view.inputs()
+            .into_iter()
+            .filter_map(|read| catalog.view_by_id(read))
+            .any(|read| read.history == input)
     })
 }
 
 fn outdated(
     replica: &Replica,
     view: &ViewDefinition,
-    inputs: &[ViewDefinition],
     refreshes: &[StoredRefresh],
     late: &BTreeSet<LoadId>,
 ) -> Vec<Step> {
+    let inputs = read_histories(&replica.meta(), view.history);
     let wrong: BTreeSet<LoadId> =
-        inputs.iter().flat_map(|input| readers_of_withdrawn(replica, input.history, refreshes)).collect();
+        inputs.into_iter().flat_map(|input| readers_of_withdrawn(replica, input, refreshes)).collect();
     let step = |refresh: &StoredRefresh| {
         let StoredRefresh { load, times, .. } = *refresh;
         let known = if wrong.contains(&load) {
@@ -124,6 +185,9 @@ fn readers_of_withdrawn(replica: &Replica, input: HistoryId, refreshes: &[Stored
     let records = replica.meta().withdrawn_inputs(input);
     let has_read = |refresh: &&StoredRefresh| {
         if !withdrawn.spans().iter().any(|span| (span.first..span.at).contains(&refresh.up_to)) {
+            return false;
+        }
+        if !may_have_read(&replica.meta(), refresh.load, input) {
             return false;
         }
         let Some(scanned) = replica.meta().scanned_times(refresh.load, input) else { return true };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use arrow::datatypes::{DataType as ArrowType, Field};
-use lineate_segment::schema::lineate_type;
+use lineate_segment::{matcher::ReadTime, schema::lineate_type};
 use lineate_state::{
     Error as StateError,
     catalog::{
@@ -44,7 +44,7 @@ pub async fn plan_queries(
                 let mut views: Vec<ViewDefinition> =
                     names.iter().flat_map(|name| catalog.view_versions(project, name)).cloned().collect();
                 views.sort_by_key(|view| view.id);
-                let derivation = Derivation::revised(views, node.time().now(), revision);
+                let derivation = Derivation::revised(views, ReadTime::at(node.time().now()), revision);
                 let query = Query::of_derived_view(project, sql, derivation.clone());
                 (runtime.block_on(engine.plan(query)), derivation)
             };

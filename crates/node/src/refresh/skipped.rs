@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use lineate_segment::matcher::ReadTime;
 use lineate_state::meta::Meta;
 use lineate_types::{DurationUs, HistoryId, TimestampUs, ViewDefinition};
 use parking_lot::Mutex;
@@ -117,7 +118,7 @@ pub(super) async fn predict_refusal(
                 unvisited.push(input.clone());
             }
         }
-        let derivation = Derivation::revised(read, period, next.revision);
+        let derivation = Derivation::revised(read, ReadTime::at(period), next.revision);
         drop(engine.run(Query::of_derived_view(&next.project, &derived.sql, derivation.clone())).await?);
         let step = Step::requested(&next, period, KnownFrom::Commit);
         if let Some(why) = removed_rows::refusal(node.replica(), &step, &derivation, &[]) {

@@ -35,7 +35,8 @@ pub(super) enum StepCause {
 pub(super) enum KnownFrom {
     /// From their commit, when lookups first return them. For the present, and the present period.
     Commit,
-    /// From their event time, as if the view had been refreshed then. For the past.
+    /// From their event time, as if the view had been refreshed then. For the past. If the view was live at that time, lookups have
+    /// not returned them then, so they count from their commit (`timing`).
     EventTime,
     /// From now on. They replace rows with the same event time, which labels from before now keep.
     Now,

@@ -12,7 +12,7 @@ use lineate_replica::{
     read::{history_schema, key_columns},
 };
 use lineate_segment::{
-    matcher::{Outcome, Visibility},
+    matcher::{Outcome, RemainingEvents, Visibility},
     schema::ViewSchema,
 };
 use lineate_types::{EntityKey, TimestampUs, ViewDefinition};
@@ -47,6 +47,10 @@ impl Online {
         let row = {
             let table = history.read();
             match table.find(key.as_bytes(), self.hot().hash(key.as_bytes()), at) {
+                // An earlier event may answer, which the table does not have.
+                CachedRow::Row(row) if row.is_deleted() && RemainingEvents::of(view).is_some() => {
+                    return Ok(None);
+                }
                 CachedRow::Row(row) => Some(row.clone()),
                 CachedRow::Nothing => None,
                 CachedRow::Unknown => return Ok(None),

@@ -2,6 +2,7 @@
 //!
 //! No lock is held while decoding segments or across an await.
 
+mod deleted_events;
 mod events;
 mod fill;
 mod fit;
@@ -46,7 +47,7 @@ use crate::{
     found_rows::FoundRows,
     keys::LookupKeys,
     moment::Moment,
-    plan::{LookupPlan, Plans},
+    plan::{LookupPlan, PlannedView, Plans},
     row::PackedRow,
     row_files::RowFiles,
     table::{CachedRow, HotTable, Table},
@@ -315,7 +316,7 @@ impl Online {
         if moment.is_now && !self.nodes.has_all_ranges() {
             let views: Vec<_> = plan.views.iter().map(|view| (&view.rows, keys.built(view.keys))).collect();
             found = self.find_on_nodes(&views, &moment, &size).await?;
-            let is_known = found.iter().all(|view| view.unknown.is_empty());
+            let is_known = found.iter().zip(&plan.views).all(|(known, view)| known.answers(view));
             let copies = found.iter().map(|view| &view.rows);
             if is_known
                 && Effort::of(plan, &keys) != Effort::Large
@@ -437,11 +438,13 @@ impl Online {
         for (view, of_view) in plan.views.iter().zip(&plan.service.views) {
             let Some(table) = view.table.and_then(|table| tables.get(table)) else { return Err(reply) };
             let visibility = moment.visibility(of_view);
+            let mut has_deleted_event = false;
             let has_all = table.find_all(keys.built(view.keys), moment.at, |row| {
+                has_deleted_event |= view.looks_past(row);
                 bytes += row.map_or(0, PackedRow::bytes);
                 rows.push(row, &visibility);
             });
-            if !has_all {
+            if !has_all || has_deleted_event {
                 return Err(reply);
             }
         }
@@ -469,7 +472,7 @@ impl Online {
                 }
             });
             copied?;
-            if !has_all {
+            if !has_all || !view.is_answered_by(&rows) {
                 return Ok(None);
             }
             copies.push(rows);
@@ -513,18 +516,20 @@ impl Online {
         let planned = plan.views.get(view).ok_or_else(missing)?;
         let table = &planned.rows;
         let keys: Vec<(&[u8], u64)> = keys.built(planned.keys).iter().collect();
-        if !moment.is_now {
-            let moment = self.with_late_changes(moment, &planned.definition, &keys)?;
-            return self.read_unknown(table, &keys, KnownRows::nothing(keys.len()), &moment, size);
-        }
-        if let Some(found) = found {
-            return self.read_unknown(table, &keys, found, moment, size);
-        }
-        let mut found = KnownRows::default();
-        for some in keys.chunks(KEYS_AT_ONCE) {
-            found.append(self.find_known(table, some, moment, size)?);
-        }
-        self.read_unknown(table, &keys, found, moment, size)
+        let found = match found {
+            _ if !moment.is_now => KnownRows::nothing(keys.len()),
+            Some(found) => found,
+            None => {
+                let mut found = KnownRows::default();
+                for some in keys.chunks(KEYS_AT_ONCE) {
+                    found.append(self.find_known(table, some, moment, size)?);
+                }
+                found
+            }
+        };
+        let moment = self.with_late_changes(moment, &planned.definition, &keys)?;
+        let greatest = self.read_unknown(table, &keys, found, &moment, size)?;
+        self.replace_deleted(&planned.definition, table, &keys, greatest, &moment, size)
     }
 
     /// Copies those rows of some keys that are in a table, under one lock. Aggregates take longer, so each key has its own.
@@ -629,6 +634,11 @@ impl KnownRows {
     /// The rows of some keys, all unknown.
     fn nothing(keys: usize) -> Self {
         Self { rows: vec![None; keys], unknown: (0..keys).collect() }
+    }
+
+    /// Whether nothing is left to read for these keys of a view.
+    fn answers(&self, view: &PlannedView) -> bool {
+        self.unknown.is_empty() && view.is_answered_by(&self.rows)
     }
 
     /// Adds what is known of the next keys.

@@ -117,11 +117,11 @@ impl Online {
         size: &Arc<Size>,
     ) -> Result<Vec<RowCopies>> {
         let tables: Vec<_> = views.iter().map(|(view, keys)| (&view.rows, *keys)).collect();
-        let found = match moment.is_now {
+        let found: Vec<KnownRows> = match moment.is_now {
             true => self.find_on_nodes(&tables, moment, size).await?,
             false => views.iter().map(|(_, keys)| KnownRows::nothing(keys.len())).collect(),
         };
-        if found.iter().all(|view| view.unknown.is_empty()) {
+        if found.iter().zip(views).all(|(known, (view, _))| known.answers(view)) {
             return Ok(found.into_iter().map(|view| view.rows).collect());
         }
         let views: Vec<_> = views
@@ -134,7 +134,8 @@ impl Online {
             for ((table, definition, keys), found) in views.iter().zip(found) {
                 let keys: Vec<(&[u8], u64)> = keys.iter().collect();
                 let moment = online.with_late_changes(&moment, definition, &keys)?;
-                rows.push(online.read_unknown(table, &keys, found, &moment, size)?);
+                let greatest = online.read_unknown(table, &keys, found, &moment, size)?;
+                rows.push(online.replace_deleted(definition, table, &keys, greatest, &moment, size)?);
             }
             Ok(rows)
         })

@@ -15,8 +15,8 @@ use arrow::{
 };
 use lineate_segment::{
     Rank, ValueRange,
-    matcher::{Spine, Visibility},
-    merge::{Scan, ScannedKeys},
+    matcher::{ReadTime, RemainingEvents, Spine, Visibility},
+    merge::{LatestRows, Scan, ScannedKeys},
     run::{KeyRef, OpenRun, RowSource, SortedRun, UnsortedRun},
     schema::COMMIT_TIME_COLUMN,
     segment::{ReadCounts, Segment, SegmentInfo, TimeRange},
@@ -78,6 +78,8 @@ pub struct ViewRows {
     after: TimestampUs,
     /// Versions that were not visible at this time are not wanted.
     visible_at: Option<TimestampUs>,
+    /// Set for a refresh. At its time, it sees the rows that were known by a later one.
+    refresh: Option<ReadTime>,
     /// Whether only the version that counts is wanted of each event.
     has_events_once: bool,
     visibility: Visibility,
@@ -182,6 +184,7 @@ impl ViewRows {
             event_times,
             after,
             visible_at: None,
+            refresh: None,
             has_events_once: false,
             visibility,
             runs: Vec::new(),
@@ -217,15 +220,16 @@ impl ViewRows {
         Ok(opened)
     }
 
-    /// Leaves out the versions that were not visible at the time of a refresh. The latest rows must be wanted for no later time.
+    /// Leaves out the versions that a refresh does not see. The latest rows must be wanted for no later time.
     ///
-    /// Rows of a derived view count from their event time. They are committed after it, but computed from what was visible then.
+    /// For a refresh that sees only what was known at its own time, the rows of a derived view count from their event time. They are
+    /// committed after it, so a chain of derived views would otherwise lag one period at each step.
     #[must_use]
-    pub fn for_refresh(mut self, at: TimestampUs) -> Self {
-        if self.view.derived().is_some() {
+    pub fn for_refresh(mut self, time: ReadTime) -> Self {
+        if self.view.derived().is_some() && time.known_by == time.at {
             self.visibility.mode = MatchMode::Event;
         }
-        Self { visible_at: Some(at), ..self }
+        Self { visible_at: Some(time.at), refresh: Some(time), ..self }
     }
 
     /// Leaves out the versions that a label at this time does not see in a mode; `None` means the default one.
@@ -533,7 +537,10 @@ impl ViewRows {
                 scan.versions(|_, rank| is_wanted(rank), take)
             }
             WantedVersions::LatestAt(at) => {
-                scan.latest_in(RowOrder::of(&self.view), at, visibility, |rank| self.is_in_time(rank), take)
+                let (order, events) = (RowOrder::of(&self.view), RemainingEvents::of(&self.view));
+                let wanted =
+                    LatestRows { order, time: self.read_time(at), visibility, events: events.as_ref() };
+                scan.latest(&wanted, |rank| self.is_in_time(rank), take)
             }
         }
     }
@@ -547,6 +554,11 @@ impl ViewRows {
         seen_at.is_some_and(|at| self.visibility.may_hide_changes_at(at))
     }
 
+    /// What is visible at a time. If the query of a refresh names an earlier time than its own, it asks for what was known then.
+    fn read_time(&self, at: TimestampUs) -> ReadTime {
+        self.refresh.filter(|refresh| refresh.at == at).unwrap_or(ReadTime::at(at))
+    }
+
     fn is_in_time(&self, rank: &Rank) -> bool {
         self.event_times.min <= rank.event_time && rank.event_time <= self.event_times.max
     }
@@ -556,7 +568,7 @@ impl ViewRows {
         self.after < rank.commit_time
             && visibility.includes(rank.commit_time)
             && self.is_in_time(rank)
-            && self.visible_at.is_none_or(|at| visibility.admits(rank, at))
+            && self.visible_at.is_none_or(|at| self.read_time(at).sees(rank, visibility))
     }
 
     /// Splits a range so that the keys and times of each step take little memory. If few rows are enough, the first steps are small.

@@ -12,8 +12,11 @@
 //!
 //! Runs with the latest event times are read first. A key is not looked up in a run whose rows are all later than its probes, or
 //! earlier than the rows that already answer them.
+//!
+//! In a view of events, a winner that is a tombstone only deletes its own event. Callers pass such winners to [`RemainingEvents`].
 
 mod late_search;
+mod remaining_events;
 mod spine;
 mod spine_keys;
 mod undated;
@@ -24,9 +27,10 @@ use std::{cmp::Reverse, ops::Range, sync::Arc};
 
 use lineate_types::{EntityKey, TimestampUs};
 
+pub use remaining_events::{RemainingEvent, RemainingEvents};
 pub use spine::{Spine, SpinePart, SpineTimes};
 pub use spine_keys::{NumberedColumn, SpineKeys};
-pub use visibility::{Candidate, Outcome, Visibility, WithdrawalTimes};
+pub use visibility::{Candidate, Outcome, ReadTime, Visibility, WithdrawalTimes};
 
 use self::{undated::UndatedRows, winners::Winners};
 use crate::{

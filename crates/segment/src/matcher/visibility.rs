@@ -26,6 +26,29 @@ pub struct Visibility {
     pub late_changes: LateChanges,
 }
 
+/// The time for which the latest rows are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadTime {
+    /// Rows that happen later are left out, and rows expire by this time.
+    pub at: TimestampUs,
+    /// Rows that become known later are left out. Only for a refresh is it later than `at`: one for midnight that runs at 06:00 also reads
+    /// the rows of yesterday that came at 05:00.
+    pub known_by: TimestampUs,
+}
+
+impl ReadTime {
+    /// The time of a lookup or a label.
+    pub const fn at(at: TimestampUs) -> Self {
+        Self { at, known_by: at }
+    }
+
+    /// Returns true if a row is visible. This ignores the time to live.
+    #[inline(always)]
+    pub fn sees(self, rank: &Rank, visibility: &Visibility) -> bool {
+        rank.event_time <= self.at && visibility.admits(rank, self.known_by)
+    }
+}
+
 /// The times at which visible rows become invisible. Between two of them, rows only appear.
 #[derive(Debug, Clone)]
 pub struct WithdrawalTimes(Vec<i64>);

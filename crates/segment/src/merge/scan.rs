@@ -1,14 +1,13 @@
 //! Reads rows of one history: all versions, or for each key the one that answers a lookup.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use lineate_types::TimestampUs;
 
 use super::{MergeBatch, RowsOfKey, RowsOfRun, least_key, merge_rows, rows_of, widest_row};
 use crate::{
     Error, Rank, Result,
-    matcher::{Outcome, Spine, Visibility},
+    matcher::{Outcome, ReadTime, RemainingEvent, RemainingEvents, Spine, Visibility},
     run::{KeyRef, RowSource, RunKeys, WantedTimes},
     versions::RowOrder,
 };
@@ -33,6 +32,19 @@ pub enum ScannedKeys<'a> {
     Buckets(Range<u16>),
     /// Those of a spine. Reads little if there are few.
     Listed(&'a Spine),
+}
+
+/// Which row of each key answers a lookup.
+#[derive(Debug, Clone, Copy)]
+pub struct LatestRows<'a> {
+    /// How the rows of a key are compared.
+    pub order: RowOrder,
+    /// The time of the lookup.
+    pub time: ReadTime,
+    /// The rows that it sees.
+    pub visibility: &'a Visibility,
+    /// Set if a tombstone only deletes its own event, and does not hide its key.
+    pub events: Option<&'a RemainingEvents>,
 }
 
 /// The row of a key that answers a lookup.
@@ -84,27 +96,13 @@ impl Scan<'_> {
     /// A run cannot be read, or `take` fails.
     pub fn latest<E: From<Error>>(
         &self,
-        at: TimestampUs,
-        visibility: &Visibility,
-        is_wanted: impl Fn(&Rank) -> bool,
-        take: impl FnMut(&RecordBatch) -> Result<(), E>,
-    ) -> Result<(), E> {
-        self.latest_in(RowOrder::Stored, at, visibility, is_wanted, take)
-    }
-
-    /// Like [`Self::latest`], in any order of rows.
-    ///
-    /// # Errors
-    /// A run cannot be read, or `take` fails.
-    pub fn latest_in<E: From<Error>>(
-        &self,
-        order: RowOrder,
-        at: TimestampUs,
-        visibility: &Visibility,
+        wanted: &LatestRows<'_>,
         is_wanted: impl Fn(&Rank) -> bool,
         mut take: impl FnMut(&RecordBatch) -> Result<(), E>,
     ) -> Result<(), E> {
+        let LatestRows { order, time, visibility, .. } = *wanted;
         let keys = self.read_keys()?;
+        let remaining = self.remaining_events(wanted, &keys)?;
         let mut batch = MergeBatch::new(self.runs, self.schema);
         let mut most_rows = rows_of(widest_row(self.runs, self.schema)).min(self.first_rows);
         let mut heads = vec![0; keys.len()];
@@ -113,8 +111,12 @@ impl Scan<'_> {
             if !self.keys.contains(key) {
                 continue;
             }
-            let Some(latest) = rows.latest(order, &keys, at, visibility) else { continue };
-            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, at);
+            let Some(greatest) = rows.latest(order, &keys, time, visibility) else { continue };
+            let latest = match remaining.get(&key) {
+                Some(&RemainingEvent { run, row, rank }) => Latest { run, row, rank, is_deleted: false },
+                None => greatest,
+            };
+            let outcome = visibility.outcome(latest.rank.event_time, latest.is_deleted, time.at);
             if outcome != Outcome::Live || !is_wanted(&latest.rank) {
                 continue;
             }
@@ -127,6 +129,31 @@ impl Scan<'_> {
             batch.hand_over(&mut |_, batch| take(batch))?;
         }
         Ok(())
+    }
+
+    /// Returns the latest event that remains of each key whose greatest row is a tombstone.
+    fn remaining_events<'k>(
+        &self,
+        wanted: &LatestRows<'_>,
+        keys: &'k [Arc<RunKeys>],
+    ) -> Result<BTreeMap<KeyRef<'k>, RemainingEvent>> {
+        let LatestRows { order, time, visibility, events } = *wanted;
+        let has_tombstones = || keys.iter().any(|run| (0..run.rows()).any(|entry| run.is_deleted(entry)));
+        let Some(events) = events.filter(|_| has_tombstones()) else { return Ok(BTreeMap::new()) };
+
+        // All such keys are searched together, because each search reads ids.
+        let mut probes = Vec::new();
+        let mut heads = vec![0; keys.len()];
+        while let Some(key) = least_key(keys, &heads) {
+            let rows = RowsOfKey::take(keys, &mut heads, key);
+            if self.keys.contains(key)
+                && rows.latest(order, keys, time, visibility).is_some_and(|row| row.is_deleted)
+            {
+                probes.push((key, time));
+            }
+        }
+        let found = events.find(self.runs, &probes, visibility)?;
+        Ok(probes.into_iter().zip(found).filter_map(|((key, _), event)| Some((key, event?))).collect())
     }
 
     /// Returns a visibility that hides the late changes of the scanned keys until their commit.
@@ -148,7 +175,7 @@ impl RowsOfKey {
         &self,
         order: RowOrder,
         keys: &[Arc<RunKeys>],
-        at: TimestampUs,
+        time: ReadTime,
         visibility: &Visibility,
     ) -> Option<Latest> {
         let of_run = |part: &RowsOfRun| -> Option<Latest> {
@@ -157,7 +184,7 @@ impl RowsOfKey {
                 order.descending(part.entries.clone().rev(), &visibility.corrections, |entry| {
                     run.rank(*entry)
                 });
-            let entry = entries.find(|entry| visibility.admits(&run.rank(*entry), at))?;
+            let entry = entries.find(|entry| time.sees(&run.rank(*entry), visibility))?;
             Some(Latest {
                 run: part.run,
                 row: run.row_number(part.key, entry),

@@ -8,7 +8,7 @@ use lineate_types::TimestampUs;
 use super::{MarkedRows, RowsOfKey, RowsOfRun};
 use crate::{
     Result, SegmentInfo,
-    matcher::{Outcome, Visibility},
+    matcher::{Outcome, ReadTime, Visibility},
     run::{KeyRef, RowSource, RunKeys, WantedTimes},
     segment::TimeRange,
     versions::RowOrder,
@@ -177,7 +177,9 @@ impl Search<'_> {
                     cursor.move_to(position + 1);
                 }
             }
-            let Some(latest) = rows.latest(self.order, keys, self.at, self.visibility) else { continue };
+            let Some(latest) = rows.latest(self.order, keys, ReadTime::at(self.at), self.visibility) else {
+                continue;
+            };
             for part in &rows.parts {
                 let cursor = cursors.get_mut(part.run).expect("invariant: each part comes from a cursor");
                 if part.run == latest.run {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use lineate_node::refresh::{RefreshContext, RefreshTime, Refreshed, due_views};
+use lineate_node::refresh::{Outdating, RefreshContext, RefreshTime, Refreshed, due_views};
 use lineate_proto::v1::{
     RefreshEvent, RefreshOutdatedEvent, RefreshOutdatedReport, RefreshOutdatedRequest, RefreshReport,
     RefreshRequest, refresh_event::Event, refresh_outdated_event, refresh_report,
@@ -73,8 +73,11 @@ pub fn refresh_outdated(app: &App, request: &RefreshOutdatedRequest) -> Result<E
             let (node, principal) = (worker.node().clone(), worker.principal().clone());
             let context =
                 RefreshContext { node, engine: worker.sql_engine().await?.clone(), principal, progress };
-            let (done, notices) =
-                worker.refreshes().refresher.refresh_outdated(&context, &project, view.as_ref()).await?;
+            let (done, notices) = worker
+                .refreshes()
+                .refresher
+                .refresh_outdated(&context, &project, view.as_ref(), Outdating::All)
+                .await?;
             count_rows(&worker, &done);
             let refreshes = done.into_iter().map(|refreshed| message(&worker, refreshed)).collect();
             Ok(RefreshOutdatedReport { refreshes, notices: messages::notices(notices) })

@@ -12,7 +12,7 @@ use arrow::{
 use lineate_node::{HistoryReads, Node, Snapshot, ViewPlan};
 use lineate_segment::{
     late_changes::LateChanges,
-    matcher::{Outcome, Spine, SpinePart, Visibility, match_sources},
+    matcher::{Outcome, RemainingEvents, Spine, SpinePart, Visibility, match_sources},
     run::{RowSource, batch_bytes},
     versions::RowOrder,
 };
@@ -134,7 +134,11 @@ pub(super) fn match_runs(
         return Ok((vec![RunMatches { run, rows: (0..labels.len() as u32).collect(), labels }], found));
     }
     let order = RowOrder::of(&plan.view);
-    let winners = match_sources(order, runs, part, visibility)?;
+    let mut winners = match_sources(order, runs, part, visibility)?;
+    let remaining = RemainingEvents::of(&plan.view);
+    if let Some(events) = &remaining {
+        events.replace_deleted(runs, part, visibility, &mut winners)?;
+    }
     let of_run = |run: &Arc<dyn RowSource>| RunMatches {
         run: MatchedRun::Stored(run.clone()),
         rows: Vec::new(),
@@ -162,8 +166,8 @@ pub(super) fn match_runs(
         }
     }
     matches.retain(|matches| !matches.rows.is_empty());
-    // After a withdrawal, or in the order of events, a later label can get an earlier row.
-    if !visibility.withdrawals.is_empty() || order != RowOrder::Stored {
+    // After a withdrawal or a deleted event, or in the order of events, a later label can get an earlier row.
+    if !visibility.withdrawals.is_empty() || order != RowOrder::Stored || remaining.is_some() {
         matches.iter_mut().for_each(RunMatches::sort);
     }
     Ok((matches, found))

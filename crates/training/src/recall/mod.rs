@@ -28,7 +28,7 @@ use std::{
 use arrow::array::RecordBatch;
 use lineate_node::{Cancellation, Node, ServicePlan, ViewPlan, WantedRows, api::OnProgress};
 use lineate_segment::{
-    matcher::{SpinePart, Winner, match_runs_in},
+    matcher::{RemainingEvents, SpinePart, Winner, match_runs_in},
     versions::{RowOrder, has_late_changes},
 };
 use lineate_state::meta::DatasetState;
@@ -271,6 +271,7 @@ async fn pin(
             && plan.key_features.is_empty()
             && plan.hidden.is_empty()
             && !has_late_changes(&plan.view, plan.view.revision)
+            && RemainingEvents::of(&plan.view).is_none()
     });
     let mut of_targets = TargetPlan::of_spine(node, &draft.spine)?;
     of_targets.retain(|target| target.plan.views.iter().any(|read| corrected(read).is_some()));

@@ -1,7 +1,8 @@
 //! Repeats the lookups behind logged predictions, and finds the rows that they have used (`docs/design/explanations.md`).
 //!
 //! The values are those of a [`LabelJoin`], with a label for each prediction. The rows are:
-//! - of a view with rows, the one that wins, also a tombstone, unless it is older than the TTL (`winners`);
+//! - of a view with rows, the one that wins, also a tombstone, unless it is older than the TTL. If the latest event is deleted, both its
+//!   tombstone and the event that wins instead (`winners`);
 //! - of a derived view, also the last refresh, which decides that a key has no row;
 //! - of a window, the version that counts of each event in it, also a tombstone, whatever its filter says (`windows`).
 //!
@@ -477,9 +478,10 @@ impl RepeatedLookups {
                     windows::visit(plan, &inputs, &runs, &part, &visibility, &mut **used)?
                 }
                 (None, used) => {
-                    let found = winners::find(&plan.view, &runs, &part, &visibility)?;
+                    let (found, passed) = winners::find(&plan.view, &runs, &part, &visibility)?;
                     if let Some(used) = used {
                         winners::visit(first, &found, &runs, &part, &visibility, &mut **used)?;
+                        winners::visit(first, &passed, &runs, &part, &visibility, &mut **used)?;
                         open.refreshes.visit(first, &part, &visibility, &mut **used);
                     }
                     findings.winners.extend(found);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use lineate_node::HistoryRuns;
 use lineate_segment::{
     Rank,
-    matcher::{Outcome, SpinePart, Visibility, Winner, match_sources},
+    matcher::{Outcome, RemainingEvents, SpinePart, Visibility, Winner, match_sources},
     run::WantedTimes,
     versions::RowOrder,
 };
@@ -18,14 +18,23 @@ use crate::Result;
 /// The refreshes of a derived view, each with the times of its rows, in ascending order. Other views have none.
 pub(super) struct Refreshes(Vec<Rank>);
 
-/// The winner of each probe.
+/// A row or none for each probe.
+type Winners = Vec<Option<Winner>>;
+
+/// The winner of each probe, and the tombstones in whose place earlier events win. Without events, the second list is empty.
 pub(super) fn find(
     view: &ViewDefinition,
     runs: &HistoryRuns,
     probes: &SpinePart<'_>,
     visibility: &Visibility,
-) -> Result<Vec<Option<Winner>>> {
-    Ok(match_sources(RowOrder::of(view), runs, probes, visibility)?)
+) -> Result<(Winners, Winners)> {
+    let greatest = match_sources(RowOrder::of(view), runs, probes, visibility)?;
+    let Some(events) = RemainingEvents::of(view) else { return Ok((greatest, Vec::new())) };
+    let mut winners = greatest.clone();
+    events.replace_deleted(runs, probes, visibility, &mut winners)?;
+    let passed =
+        greatest.into_iter().zip(&winners).map(|(row, winner)| row.filter(|_| row != *winner)).collect();
+    Ok((winners, passed))
 }
 
 /// Calls `used` for each winner that has not expired. An expired tombstone hides only rows that have expired, too.

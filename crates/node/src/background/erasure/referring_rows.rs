@@ -9,7 +9,7 @@ use arrow::datatypes::{FieldRef, Schema};
 use lineate_replica::{ForeignKey, Replica};
 use lineate_segment::{
     Rank,
-    matcher::Visibility,
+    matcher::{RemainingEvents, Visibility},
     run::{KeyRef, RowSource, UnsortedRun, WantedTimes},
     segment::SegmentInfo,
     versions::RowOrder,
@@ -183,14 +183,27 @@ impl ReferringRows {
         self.referring.keys().map(Vec::as_slice)
     }
 
-    /// Whether the row that wins for a key at a time refers to a wanted entity.
-    pub fn has_winner(&self, key: &[u8], at: TimestampUs, visibility: &Visibility, order: RowOrder) -> bool {
+    /// Whether the row that wins for a key at a time may refer to a wanted entity.
+    pub fn has_winner(
+        &self,
+        key: &[u8],
+        at: TimestampUs,
+        visibility: &Visibility,
+        view: &ViewDefinition,
+    ) -> bool {
+        let order = RowOrder::of(view);
         let winner = |of: &RanksByKey| {
             let visible = of.get(key)?.iter().rev().filter(|rank| visibility.admits(rank, at));
             let clock = &visibility.corrections;
             order.descending(visible, clock, |rank| **rank).next().map(|rank| order.key(*rank, clock))
         };
-        winner(&self.referring) > winner(&self.others).max(winner(&self.tombstones))
+        let (referring, other, tombstone) =
+            (winner(&self.referring), winner(&self.others), winner(&self.tombstones));
+        // If the latest event is deleted, an earlier one wins. Only ids would tell which, so any of them counts.
+        if tombstone > other && RemainingEvents::of(view).is_some() {
+            return referring.is_some();
+        }
+        referring > other.max(tombstone)
     }
 
     /// Whether a label with the id of a prediction is about a wanted entity: all rows of the key refer to one, or the row that wins at the

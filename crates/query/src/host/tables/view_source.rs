@@ -121,8 +121,8 @@ impl ViewSource {
             let (node, up_to) = (served.node.clone(), self.up_to);
             let rows =
                 served.wait(async move { node.reads().open_rows(view, up_to, wanted, reads).await })??;
-            let visible = match self.session.derived_at() {
-                Some(at) => rows.for_refresh(at),
+            let visible = match &self.session.derivation {
+                Some(derivation) => rows.for_refresh(derivation.read_time()),
                 None => rows,
             };
             Ok(match self.events_at {

@@ -12,7 +12,7 @@ use arrow::{
     datatypes::{Schema, SchemaRef},
 };
 use lineate_segment::{
-    matcher::{Outcome, Spine, Visibility, Winner, match_sources},
+    matcher::{Outcome, RemainingEvents, Spine, Visibility, Winner, match_sources},
     run::RowSource,
     schema::ViewSchema,
     segment::SegmentInfo,
@@ -117,7 +117,10 @@ impl PendingLoad<'_> {
                 cancellation.check()?;
                 let spine = Spine::new(keys, &vec![at; keys.len()])?;
                 let current = |runs: &[Arc<dyn RowSource>]| {
-                    let winners = match_sources(RowOrder::of(view), runs, &spine.whole(), &visibility)?;
+                    let mut winners = match_sources(RowOrder::of(view), runs, &spine.whole(), &visibility)?;
+                    if let Some(events) = RemainingEvents::of(view) {
+                        events.replace_deleted(runs, &spine.whole(), &visibility, &mut winners)?;
+                    }
                     CurrentRows::read(runs, &winners, &features)
                 };
                 let before = current(&stored_runs)?;

@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use lineate_segment::{
+    matcher::RemainingEvents,
     merge::{CurrentRows, MarkedRows, Search},
-    run::RowSource,
+    run::{RowSource, RunKeys},
     segment::{Segment, SegmentInfo},
     versions::RowOrder,
 };
@@ -82,8 +83,19 @@ impl ViewRows {
     fn marked_at(&self) -> Option<TimestampUs> {
         let WantedVersions::LatestAt(at) = self.versions else { return None };
         // Marks are kept for some of the runs, but only all of them tell which rows are late changes.
-        (self.keys.is_none() && self.rows >= UNMERGED_ROWS && !self.visibility.may_hide_changes_at(at))
-            .then_some(at)
+        if self.keys.is_some() || self.rows < UNMERGED_ROWS || self.visibility.may_hide_changes_at(at) {
+            return None;
+        }
+        // A search marks the greatest row that is visible at one time.
+        (self.read_time(at).known_by == at && !self.has_deleted_events()).then_some(at)
+    }
+
+    /// Whether the greatest row of a key can be a tombstone that leaves earlier events visible.
+    fn has_deleted_events(&self) -> bool {
+        let has_tombstones = |keys: &RunKeys| (0..keys.rows()).any(|entry| keys.is_deleted(entry));
+        RemainingEvents::of(&self.view).is_some()
+            && (self.segments.iter().any(|segment| segment.info().tombstones > 0)
+                || self.in_memory.iter().any(|run| has_tombstones(run.run_keys().as_ref())))
     }
 
     /// The number of buckets in a step. It is a power of two, so that steps seldom change as rows are added, and end where the segments of

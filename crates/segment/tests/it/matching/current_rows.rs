@@ -8,8 +8,8 @@ use arrow::{
 };
 use lineate_segment::{
     Error, Rank, Segment,
-    matcher::Visibility,
-    merge::{CurrentRows, MarkedRows, Scan, ScannedKeys, Search},
+    matcher::{ReadTime, Visibility},
+    merge::{CurrentRows, LatestRows, MarkedRows, Scan, ScannedKeys, Search},
     run::{RowSource, SortedRun},
     segment::{ReadCounts, TimeRange},
     versions::RowOrder,
@@ -94,7 +94,13 @@ fn merged(search: &Search<'_>, segments: &[&Segment], others: &[&dyn RowSource])
         add_ids(&mut ids, batch);
         Ok::<_, Error>(())
     };
-    scan.latest_in(search.order, search.at, search.visibility, is_wanted, take).expect("readable");
+    let wanted = LatestRows {
+        order: search.order,
+        time: ReadTime::at(search.at),
+        visibility: search.visibility,
+        events: None,
+    };
+    scan.latest(&wanted, is_wanted, take).expect("readable");
     ids.sort_unstable();
     ids
 }

@@ -2,6 +2,7 @@
 
 mod current_rows;
 mod oracle;
+mod remaining_events;
 
 use std::sync::{Arc, Mutex};
 
@@ -11,8 +12,8 @@ use arrow::{
 };
 use lineate_segment::{
     Segment,
-    matcher::{Candidate, Outcome, Spine, Visibility, find, match_runs, match_sources},
-    merge::{Scan, ScannedKeys, merge_runs},
+    matcher::{Candidate, Outcome, ReadTime, Spine, Visibility, find, match_runs, match_sources},
+    merge::{LatestRows, Scan, ScannedKeys, merge_runs},
     run::{KeyRef, OpenRun, RowSource, RunKeys, SortedRun, WantedTimes},
     schema::ViewSchema,
     segment::{CommitSource, TimeRange, write_run},
@@ -188,7 +189,9 @@ fn scanned(runs: &[&dyn RowSource], keys: ScannedKeys<'_>, at: TimestampUs, case
         found.extend(ids.values().iter());
         Ok::<_, lineate_segment::Error>(())
     };
-    scan.latest(at, &case.visibility(), |_| true, take).expect("readable");
+    let visibility = &case.visibility();
+    let wanted = LatestRows { order: RowOrder::Stored, time: ReadTime::at(at), visibility, events: None };
+    scan.latest(&wanted, |_| true, take).expect("readable");
     found.sort_unstable();
     found
 }

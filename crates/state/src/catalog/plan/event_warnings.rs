@@ -1,10 +1,9 @@
 //! Warns of services that read events in ways that give surprising values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use lineate_types::{
-    Aggregate, AggregateFunction, EventIdentity, HistoryId, Notice, Pooling, ServiceDefinition,
-    ServiceFeature,
+    Aggregate, AggregateFunction, HistoryId, Notice, Pooling, ServiceDefinition, ServiceFeature,
 };
 
 use super::doubt;
@@ -22,30 +21,6 @@ struct EventList<'a> {
     aggregate: &'a Aggregate,
     history: HistoryId,
     can_skip_events: bool,
-}
-
-/// Returns a warning for each view of events whose own features a service begins to read. `present` is its previous version.
-pub(super) fn hidden_by_deletions(
-    catalog: &Catalog,
-    service: &ServiceDefinition,
-    present: Option<&ServiceDefinition>,
-) -> Vec<Notice> {
-    let known = present.map(|present| deletable_events(catalog, present)).unwrap_or_default();
-    let warning = |name: &str| {
-        format!(
-            "it reads the latest event of `{name}`. If that one is deleted, its key is `absent`, even if it has other events; for the \
-             latest event that remains, aggregate `last_k` with `k: 1` and `nulls: keep`"
-        )
-    };
-    deletable_events(catalog, service).difference(&known).copied().map(warning).map(doubt).collect()
-}
-
-/// The names of the views of events that a service reads without aggregating them.
-fn deletable_events<'a>(catalog: &'a Catalog, service: &ServiceDefinition) -> BTreeSet<&'a str> {
-    let views = service.features.iter().filter_map(|feature| catalog.view_by_id(feature.view));
-    // With `identity: row`, deletions are refused.
-    let deletable = views.filter(|view| matches!(view.identity, Some(EventIdentity::Columns(_))));
-    deletable.map(|view| view.name.as_str()).collect()
 }
 
 /// Returns a warning for each on-demand feature that combines lists of the same events, which skip different ones.
