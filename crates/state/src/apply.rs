@@ -336,9 +336,13 @@ fn execute(
         Command::Define(define) => {
             let views = define.resolved.views.clone();
             let unfilled = unfilled_copies(&parts.rows(), &views);
+            let upgraded = release::check_fills(parts, &define.resolved)?;
             parts.meta().define(at, agent, define, &unfilled, batch)?;
             let mut rows = parts.rows();
             views.into_iter().for_each(|view| rows.define(view));
+            for (view, liveness) in upgraded {
+                rows.set_liveness(&view, liveness, batch);
+            }
             Ok(Reply::Done)
         }
         Command::OpenSession { resume } => {

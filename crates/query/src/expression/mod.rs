@@ -295,10 +295,13 @@ impl Expression for Computed {
             }
             Ok(warnings::of_written(written, schema, rules)?)
         };
-        let [first, fourth, fifth, sixth] =
-            [Revision::FIRST, Revision::FOURTH, Revision::FIFTH, Revision::SIXTH].map(read);
+        let [first, fourth, fifth, sixth, seventh] =
+            [Revision::FIRST, Revision::FOURTH, Revision::FIFTH, Revision::SIXTH, Revision::SEVENTH]
+                .map(read);
         let latest = self.in_latest_revision().ok();
-        let in_seventh = (sixth != latest).then(|| self.cases_of_seventh_revision(latest.as_ref()));
+        let in_eighth = (seventh != read(Revision::EIGHTH)).then_some("for rare arguments of a function");
+        let in_seventh =
+            (sixth != seventh && sixth != latest).then(|| self.cases_of_seventh_revision(latest.as_ref()));
         let in_sixth = (fifth != sixth).then_some("for comparisons of numbers in JSON or text");
         let in_fifth = (fourth != fifth).then_some("for the seconds of a duration or an interval");
         let in_fourth = match read(Revision::THIRD) != fourth {
@@ -318,6 +321,7 @@ impl Expression for Computed {
             (Revision::FIFTH, in_fifth),
             (Revision::SIXTH, in_sixth),
             (Revision::SEVENTH, in_seventh),
+            (Revision::EIGHTH, in_eighth),
         ];
         Review {
             changes: changes.into_iter().filter_map(|(revision, cases)| Some((revision, cases?))).collect(),

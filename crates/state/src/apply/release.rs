@@ -1,15 +1,16 @@
 //! Keeps releases of held rows whole, and refuses a release or a fill that has not seen all writes
 //! (`docs/design/definitions.md#writes-during-a-fill`).
 
-use lineate_types::{HistoryId, TimestampUs};
+use lineate_types::{HistoryId, TimestampUs, ViewDefinition};
 
 use super::Parts;
 use crate::{
     Error, Refusal, Result,
+    catalog::{FillStage, Resolved, VersionFill},
     command::{LoadKind, WithdrawnRows},
     level::Level,
     meta::Meta,
-    rows::History,
+    rows::{History, Liveness},
 };
 
 /// Checks that some histories got and lost no rows after a commit time.
@@ -30,6 +31,25 @@ pub(super) fn check_unchanged(
         true => Err(Refusal::PositionChanged.into()),
         false => Ok(()),
     }
+}
+
+/// Checks that each version that takes over has all rows of the one before it. Returns the upgraded ones, with what their rows have
+/// shown about the first write and the first live one.
+pub(super) fn check_fills(
+    parts: &mut impl Parts,
+    resolved: &Resolved,
+) -> Result<Vec<(ViewDefinition, Liveness)>> {
+    let mut upgraded = Vec::new();
+    for VersionFill { from, stage, .. } in resolved.fills.iter().flatten().copied() {
+        parts.meta().check_level(Level::V0_20, "a version that is filled before its use")?;
+        let FillStage::Complete { up_to, first_write, live_since } = stage else { continue };
+        let earlier = parts.meta().catalog().view_by_id(from).cloned().ok_or_else(|| Error::no_view(from))?;
+        check_unchanged(parts, &[earlier.history], up_to)?;
+        if let Some(first_write) = first_write {
+            upgraded.push((earlier, Liveness { first_write, live_since }));
+        }
+    }
+    Ok(upgraded)
 }
 
 /// Refuses to withdraw only the tombstones of a release. Its rows would be released a second time.

@@ -60,7 +60,7 @@ pub(super) fn changed(
     })
 }
 
-/// The aggregates and on-demand features that a later revision could compute differently.
+/// The features that a later revision could compute differently.
 fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDefinition) -> Vec<String> {
     let views = |service: &ServiceDefinition| -> BTreeMap<_, _> {
         let features = service.features.iter();
@@ -69,7 +69,8 @@ fn corrections(reviewer: Reviewer<'_>, old: &ServiceDefinition, new: &ServiceDef
             .collect()
     };
     let (new_views, read_by_old, mut columns) = (views(new), read_features(old), Vec::new());
-    for (alias, was) in views(old).into_iter().filter(|(_, view)| view.aggregates().is_some()) {
+    // A derived view that a correction affects has other rows, which is told with them.
+    for (alias, was) in views(old).into_iter().filter(|(_, view)| view.derived().is_none()) {
         let Some(is) = new_views.get(&alias).filter(|is| is.revision != was.revision) else { continue };
         // A service can also go back to an earlier version of a view.
         let corrected = &reviewer.corrected_in_view(was) | &reviewer.corrected_in_view(is);
@@ -120,7 +121,8 @@ fn difference(catalog: &Catalog, project: &Name, was: &ServiceFeature, is: &Serv
         lines.extend(other_aggregate(catalog, was, old, new).map(shown));
         return lines;
     }
-    if old.history != new.history {
+    let is_filled = catalog.continues(old.history, new.history);
+    if old.history != new.history && !is_filled {
         let earlier = catalog.views_in(new.history).filter(|view| view.version < new.version);
         lines.push(match earlier.max_by_key(|view| view.version) {
             _ if new.aggregates().is_some() => format!("{} has aggregates instead of rows", was.alias),
@@ -133,7 +135,11 @@ fn difference(catalog: &Catalog, project: &Name, was: &ServiceFeature, is: &Serv
         });
         return lines;
     }
-    if revisions::row_rules(old, old.revision) != revisions::row_rules(new, new.revision) {
+    if is_filled {
+        lines.extend(differences_of_copies(was, is, old, new));
+    } else if old.derived().is_none()
+        && revisions::row_rules(old, old.revision) != revisions::row_rules(new, new.revision)
+    {
         lines.push(format!("{}: another row can count among those with one event time", was.alias));
     }
     if old.ttl != new.ttl {
@@ -148,6 +154,26 @@ fn difference(catalog: &Catalog, project: &Name, was: &ServiceFeature, is: &Serv
     lines
 }
 
+/// Why a column would have other values in a version that is filled with the rows of the old one.
+fn differences_of_copies(
+    was: &ServiceFeature,
+    is: &ServiceFeature,
+    old: &ViewDefinition,
+    new: &ViewDefinition,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(((_, before), (_, after))) =
+        old.feature(was.feature.as_str()).zip(new.feature(is.feature.as_str()))
+        && before.data_type != after.data_type
+    {
+        lines.push(format!("{} has type {} instead of {}", column(was), after.data_type, before.data_type));
+    }
+    if old.known_when() != new.known_when() {
+        lines.push(format!("{}: rows count from another created time", was.alias));
+    }
+    lines
+}
+
 /// Why an aggregate would have other values in another version of its view.
 fn other_aggregate(
     catalog: &Catalog,
@@ -158,7 +184,9 @@ fn other_aggregate(
     let events = |view: &ViewDefinition| catalog.view_by_id(view.aggregates()?.events);
     let (before, after) = events(old).zip(events(new))?;
     let (alias, name) = (&feature.alias, feature.feature.as_str());
-    if before.history != after.history || old.entity != new.entity {
+    let has_same_events = before.history == after.history
+        || (catalog.continues(before.history, after.history) && before.known_when() == after.known_when());
+    if !has_same_events || old.entity != new.entity {
         return Some(format!(
             "{alias} aggregates {after} by {} instead of {before} by {}",
             new.entity, old.entity

@@ -118,7 +118,9 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         revision: old.revision,
         ..new.clone()
     };
-    old.features.iter().all(keeps) && as_old == *old && old.known_after() == new.known_after()
+    // The rows of a view that cannot be live do not say when they arrived.
+    let has_same_times = old.known_after() == new.known_after() && old.can_be_live() == new.can_be_live();
+    old.features.iter().all(keeps) && as_old == *old && has_same_times
 }
 
 /// Finds a version with another history than `present` whose rows a view can use, and returns the view with that history. It is the newest,
@@ -325,6 +327,19 @@ pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinit
         "{view} has no rows yet; if it is `{old}` under a new name, {fill_from} loads its rows";
         fill_from = Action::fill_from(new, old)
     ))
+}
+
+/// Says that `apply` fills a version, and what the copies lack.
+pub(super) fn filled_before_use(from: &ViewDefinition, view: &ViewDefinition) -> Phrase {
+    let filled = format!("{view} gets the rows of {from} before it answers or takes writes");
+    let named_column = |view: &ViewDefinition| view.known_when().filter(|_| view.known_after().is_none());
+    match named_column(view).filter(|_| named_column(from).is_none()) {
+        Some(created) => phrase!(
+            "{filled}; they have no `{created}`, so if the files have it, apply this with {empty} and ingest them again";
+            empty = Action::option_empty()
+        ),
+        None => filled.into(),
+    }
 }
 
 /// If a view gets a created time or has a delay, says what that means for rows that are copied from the version before it.

@@ -8,6 +8,8 @@ mod column_descriptions;
 mod copies;
 mod derived;
 mod export;
+mod faults;
+mod fills;
 mod history;
 mod index;
 mod lost_digits;
@@ -37,11 +39,12 @@ use crate::Error;
 pub use answers::ChangedAnswers;
 pub use column_descriptions::{COLUMN_DESCRIPTIONS, described_columns};
 pub use export::{Annotations, Export, RecordedTexts};
+pub use fills::{FillStage, VersionFill};
 pub use history::{AlsoWritten, MovedWrites};
 use index::{Index, count_visit};
 pub use lost_digits::INEXACT_AVERAGE;
 pub use on_demand::{CheckExpression, CheckedExpression};
-pub use plan::{Change, ChangeKind, Note, Plan, QueryOutcome, Resolved};
+pub use plan::{Change, ChangeKind, Note, Plan, QueryOutcome, Resolved, Upgrade};
 pub use retention::ShorterRetention;
 pub use revisions::{ExpressionEngine, Reviewer, Revising};
 pub use shares::Share;
@@ -69,6 +72,8 @@ pub struct Catalog {
     copies: BTreeMap<ViewId, ViewDefinition>,
     /// The copies that lack the events that were committed before a time.
     incomplete_copies: BTreeMap<HistoryId, TimestampUs>,
+    /// The versions that `apply` fills or has filled.
+    fills: BTreeMap<ViewId, VersionFill>,
     /// Rules, checks and monitors, by project and name.
     watches: BTreeMap<(Name, String), watches::DefinedWatch>,
     /// By project, view and consumer.
@@ -175,15 +180,14 @@ impl Catalog {
     /// It does not exist. The error suggests the most similar name.
     pub fn view(&self, project: &Name, wanted: &VersionedName) -> Result<&ViewDefinition, Error> {
         let versions = self.versions_of_view(project, &wanted.name);
-        let newest =
-            versions.iter().rfind(|view| !self.removed_views.contains(&view.id)).ok_or_else(|| {
-                not_found(
-                    "view",
-                    project,
-                    wanted.name.as_str(),
-                    self.views().map(|view| (&view.project, &view.name)),
-                )
-            })?;
+        let newest = versions.iter().rfind(|view| self.is_in_use(view)).ok_or_else(|| {
+            not_found(
+                "view",
+                project,
+                wanted.name.as_str(),
+                self.views().map(|view| (&view.project, &view.name)),
+            )
+        })?;
         let Some(version) = wanted.version else { return Ok(newest) };
         match versions.iter().find(|view| view.version == version) {
             Some(view) if self.removed_views.contains(&view.id) => Err(was_removed("view", wanted)),
@@ -192,11 +196,15 @@ impl Catalog {
         }
     }
 
-    /// The versions of a view that were not removed, oldest first.
+    /// The versions of a view that were not removed, oldest first. One that `apply` has yet to fill is not among them.
     pub fn view_versions(&self, project: &Name, name: &Name) -> Vec<&ViewDefinition> {
         let mut versions = self.versions_of_view(project, name);
-        versions.retain(|view| !self.removed_views.contains(&view.id));
+        versions.retain(|view| self.is_in_use(view));
         versions
+    }
+
+    fn is_in_use(&self, view: &ViewDefinition) -> bool {
+        !self.removed_views.contains(&view.id) && !self.is_unfilled(view.id)
     }
 
     /// The versions of a service that were not removed, oldest first.
@@ -408,6 +416,10 @@ impl Catalog {
     pub fn with_plan(&self, plan: &Plan) -> Self {
         let mut planned = self.clone();
         planned.add(&plan.resolved);
+        for fill in &plan.fills {
+            // Either stage that ends a fill lets the name stand for the new version.
+            planned.set_fill(VersionFill { stage: FillStage::GivenUp, ..*fill });
+        }
         planned
     }
 
@@ -426,6 +438,9 @@ impl Catalog {
         }
         for service in &resolved.services {
             self.insert_service(service.clone());
+        }
+        for fill in resolved.fills.iter().flatten() {
+            self.set_fill(*fill);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tells whether the latest revision could change the query of a derived view.
 //!
 //! Only an executor can plan a query, and `show`, the console and monitors must not start one for each view. So this errs on the side of a
-//! warning. It judges a query of the sixth revision by its words and the types of its columns. Any query of an earlier one may change.
+//! warning. It judges a query of the sixth or seventh revision by its words and the types of its columns. Any query of an earlier one may change.
 
 use lineate_types::{DataType, Derived, Revision};
 
@@ -11,6 +11,9 @@ const DECIMAL_TYPES: &str = "decimal numeric dec bignumeric bigdecimal";
 /// The functions whose results were unsigned up to the sixth revision.
 const LENGTHS: &str = "cardinality array_length list_length array_ndims list_ndims array_dims list_dims array_position list_position \
                        array_indexof list_indexof array_positions list_positions";
+/// The functions that the eighth revision corrects for ordinary values. It corrects others, such as `log`, only for extreme ones. Those do
+/// not count, because a view that counts as corrected loses its stored refreshes.
+const RARE_FORMS: &str = "regexp_instr array_has_all list_has_all array_has_any list_has_any arrays_overlap";
 /// The functions that give several values one type.
 const UNITING_CALLS: &str = "coalesce ifnull nvl nvl2 nullif greatest least struct named_struct lag lead";
 
@@ -19,11 +22,14 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
     if !revision.compares_text_as_numbers() {
         return Some("in which some queries have wrong results");
     }
-    if revision.computes_exactly() {
-        return None;
-    }
     let sql = derived.sql.to_lowercase();
     let (words, mut types) = (words(&sql), Vec::new());
+    let has_rare_form =
+        !revision.corrects_rare_forms() && RARE_FORMS.split_whitespace().any(|name| words.contains(&name));
+    let until_eighth = has_rare_form.then_some("in which a function of its query is wrong in rare cases");
+    if revision.computes_exactly() {
+        return until_eighth;
+    }
     for input in &derived.inputs {
         let Some(view) = catalog.view_by_id(input.view) else { continue };
         let names = words.iter().copied().chain(input.columns.iter().map(|(_, column)| column.as_str()));
@@ -32,7 +38,7 @@ pub(super) fn difference(catalog: &Catalog, revision: Revision, derived: &Derive
     let type_of = |name: &str| {
         derived.inputs.iter().find_map(|input| Some(catalog.view_by_id(input.view)?.stored_column(name)?.1))
     };
-    until_seventh(&words, &types, &type_of)
+    until_seventh(&words, &types, &type_of).or(until_eighth)
 }
 
 /// Says what the sixth revision could get wrong, and the seventh does not.

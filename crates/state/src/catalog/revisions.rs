@@ -9,8 +9,7 @@ use lineate_types::{
 };
 
 use super::{
-    Catalog, CheckExpression, CheckedExpression, lost_digits::is_about_lost_digits, on_demand,
-    revised_queries, watches::holds_rows_of,
+    Catalog, CheckExpression, CheckedExpression, faults::Effect, lost_digits::is_about_lost_digits, on_demand,
 };
 use crate::level::Level;
 
@@ -36,8 +35,10 @@ pub struct Revising {
     pub level: Level,
     /// The latest revision that all nodes can read.
     pub latest: Revision,
-    /// Whether existing names get it, too.
+    /// Whether the caller has agreed to upgrades that copy a history or change a present lookup.
     pub upgrade: bool,
+    /// Whether a version with a new history is used at once, without the rows of the version before it.
+    pub starts_empty: bool,
 }
 
 /// What the catalog asks a query engine about an expression over some columns.
@@ -68,7 +69,7 @@ pub trait ExpressionEngine {
         None
     }
 
-    /// Whether the caller can make definitions of a later revision. If not, it is not told how the sixth dates corrections.
+    /// Whether the caller can make definitions of a later revision. If not, it is not told what the sixth and later ones cure.
     fn knows_revisions(&self) -> bool {
         true
     }
@@ -110,11 +111,11 @@ impl ExpressionEngine for OnlyCheck<'_> {
 impl Revising {
     /// For a store whose level is unknown.
     pub(super) const AT_ANY_LEVEL: Self =
-        Self { level: Level::FIRST, latest: Revision::FIRST, upgrade: false };
+        Self { level: Level::FIRST, latest: Revision::FIRST, upgrade: false, starts_empty: true };
 
     /// For a store of some level.
     pub fn at(level: Level, upgrade: bool) -> Self {
-        Self { level, latest: Self::latest_at(level), upgrade }
+        Self { level, latest: Self::latest_at(level), upgrade, starts_empty: false }
     }
 
     /// The latest revision that a store of some level accepts.
@@ -129,9 +130,10 @@ impl Revising {
         row.expect("invariant: the table has each revision that a definition can have").1
     }
 
-    /// The revision of a new version, given that of the one before it.
+    /// The revision of a new version, given that of the one before it. While a cluster has nodes of the previous release, definitions
+    /// keep theirs, so that each is upgraded only once.
     pub(super) fn after(self, predecessor: Option<Revision>) -> Revision {
-        predecessor.filter(|_| !self.upgrade).unwrap_or(self.latest)
+        predecessor.filter(|_| !self.upgrade && self.latest != Revision::LATEST).unwrap_or(self.latest)
     }
 }
 
@@ -145,102 +147,40 @@ pub struct Reviewer<'a> {
 }
 
 impl Reviewer<'_> {
-    /// Warns if a correction could change the values of a view.
+    /// Warns if a view or one of its inputs is affected by a fault of its revision.
     pub fn outdated_view(self, view: &ViewDefinition) -> Option<Notice> {
-        let corrected = self.corrected_in_view(view);
-        let why = match (view.aggregates(), view.derived()) {
-            (_, None) if corrected.is_empty() => return None,
-            _ if corrected.is_empty() => {
-                return self.outdated_inputs(
-                    view.inputs().into_iter().filter_map(|input| self.catalog.view_by_id(input)),
-                );
-            }
-            _ if self.catalog.counts_moved_events_twice(view) => {
-                format!("in which an event that is corrected to another {} counts for both", view.entity)
-            }
-            _ if self.leaks_late_changes(view) => {
-                "in which a pushed correction or deletion counts from the delay of its event, and so reaches earlier labels".to_owned()
-            }
-            (Some(_), _) => {
-                let mut expressions = self.event_expressions(view);
-                expressions.retain(|text, columns| self.is_corrected(view.revision, text, columns));
-                let zone = self.zone_of_events(view);
-                computes_wrongly(&corrected, |name| {
-                    let aggregate = view.aggregate(name.as_str()).filter(|found| !has_other_steps(found, zone))?;
-                    let mut cases = expressions_of(aggregate).filter_map(|expression| {
-                        let text = expression.text.as_str();
-                        Some(self.differs_only(view.revision, text, expressions.get(text)?))
-                    });
-                    let first = cases.next()?;
-                    let is_ordered = aggregate.function.is_last_k();
-                    first.filter(|_| !is_ordered && cases.all(|other| other == first))
-                }) + self.about_steps(view)
-            }
-            (_, Some(derived)) => revised_queries::difference(self.catalog, view.revision, derived)?.to_owned(),
-            _ => "in which a correction without a created time loses to the row that it corrects".to_owned(),
-        };
-        Some(outdated(view.revision, &why))
+        match self.harms(view).first() {
+            Some(harm) => Some(outdated(view.revision, &harm.why)),
+            None => self.outdated_inputs(std::iter::once(view)),
+        }
     }
 
-    /// Warns if a correction could change the values of a service.
+    /// Warns if a service, or a view that it reads, is affected by a fault of its revision.
     pub fn outdated_service(self, service: &ServiceDefinition) -> Option<Notice> {
-        match self.corrected_in_service(service) {
-            corrected if corrected.is_empty() => {
-                let own = self.catalog.views_of(service).filter(|view| view.project == service.project);
-                self.outdated_inputs(own).or_else(|| self.outdated_share(service))
-            }
-            corrected => {
-                let columns = on_demand::columns(self.catalog, service);
-                let why = computes_wrongly(&corrected, |name| {
-                    let feature =
-                        service.on_demand_features().iter().find(|feature| feature.name == *name)?;
-                    self.differs_only(service.revision, &feature.expression, &columns)
-                });
-                Some(outdated(service.revision, &why))
-            }
+        if let Some(why) = self.fault_of_service(service) {
+            return Some(outdated(service.revision, &why));
         }
+        let own = self.catalog.views_of(service).filter(|view| view.project == service.project);
+        self.outdated_inputs(own).or_else(|| self.outdated_share(service))
     }
 
-    /// The features of a view that could have other values in the latest revision.
+    /// What the revision of a service gets wrong about its on-demand features. It follows "it has revision 7, ".
+    pub(super) fn fault_of_service(self, service: &ServiceDefinition) -> Option<String> {
+        let corrected = self.corrected_in_service(service);
+        if corrected.is_empty() {
+            return None;
+        }
+        let columns = on_demand::columns(self.catalog, service);
+        Some(computes_wrongly(&corrected, |name| {
+            let feature = service.on_demand_features().iter().find(|feature| feature.name == *name)?;
+            self.differs_only(service.revision, &feature.expression, &columns)
+        }))
+    }
+
+    /// The features of a view for which a lookup could get other values in the latest revision.
     pub fn corrected_in_view(self, view: &ViewDefinition) -> BTreeSet<&Name> {
-        let names = view.features.iter().map(|feature| &feature.name);
-        // Held rows are ranked by the rules of the view that they wait for.
-        if view.revision == Revision::LATEST || holds_rows_of(view).is_some() {
-            return BTreeSet::new();
-        }
-        if self.leaks_late_changes(view) {
-            return names.collect();
-        }
-        let Some(aggregates) = view.aggregates() else {
-            let is_corrected = match view.derived() {
-                Some(derived) => revised_queries::difference(self.catalog, view.revision, derived).is_some(),
-                None => RowOrder::of(view) != RowOrder::in_revision(view, self.compared_revision()),
-            };
-            return names.filter(|_| is_corrected).collect();
-        };
-        if self.catalog.counts_moved_events_twice(view) {
-            return names.collect();
-        }
-        let mut corrected = self.event_expressions(view);
-        corrected.retain(|text, columns| self.is_corrected(view.revision, text, columns));
-        let is_list = |aggregate: &Aggregate| aggregate.function.is_last_k();
-        // The values of each list order the events of all lists.
-        let mut listed =
-            aggregates.features.iter().filter(|it| is_list(it)).filter_map(|it| it.value.as_ref());
-        let has_other_order = !view.revision.breaks_ties_by_value()
-            || listed.any(|value| corrected.contains_key(value.text.as_str()));
-        let zone = self.zone_of_events(view);
-        let is_corrected = |aggregate: &Aggregate| {
-            (has_other_order && is_list(aggregate))
-                || has_other_steps(aggregate, zone)
-                || expressions_of(aggregate)
-                    .any(|expression| corrected.contains_key(expression.text.as_str()))
-        };
-        names
-            .zip(&aggregates.features)
-            .filter(|(_, aggregate)| is_corrected(aggregate))
-            .map(|(name, _)| name)
-            .collect()
+        let of_lookups = self.harms(view).into_iter().filter(|harm| harm.effect == Effect::Lookups);
+        of_lookups.flat_map(|harm| harm.features).collect()
     }
 
     /// The on-demand features of a service that could have other values in the latest revision.
@@ -313,36 +253,13 @@ impl Reviewer<'_> {
         doubts
     }
 
-    /// The zone that the steps of a new version of some aggregates would follow.
-    fn zone_of_events(self, view: &ViewDefinition) -> Zone {
-        self.catalog.every_view_in(view.recorded_history()).next_back().map_or(Zone::UTC, Zone::of)
-    }
-
-    /// What the latest revision changes about the steps of a view, as the end of a warning. Empty if it changes nothing.
-    fn about_steps(self, view: &ViewDefinition) -> &'static str {
-        let zone = self.zone_of_events(view);
-        let mut aggregates = view.aggregates().into_iter().flat_map(|aggregates| &aggregates.features);
-        match aggregates.any(|aggregate| has_other_steps(aggregate, zone)) {
-            true if zone == Zone::UTC => " (its weeks begin on Thursday, not on Monday)",
-            true => " (its days are those of UTC, not of the events' `time_zone`)",
-            false => "",
-        }
-    }
-
-    /// Whether the latest revision would hide some of the rows that a view reads until their commit, and its own does not.
-    fn leaks_late_changes(self, view: &ViewDefinition) -> bool {
-        let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
-        !view.revision.dates_late_changes()
-            && has_late_changes(events.unwrap_or(view), self.compared_revision())
-    }
-
     /// The revision whose rules for corrections a view is compared with.
-    fn compared_revision(self) -> Revision {
+    pub(super) fn compared_revision(self) -> Revision {
         if self.engine.knows_revisions() { Revision::LATEST } else { Revision::FIFTH }
     }
 
     /// Whether the latest revision could compute other values than an earlier one.
-    fn is_corrected(self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
+    pub(super) fn is_corrected(self, revision: Revision, text: &str, columns: &[(String, DataType)]) -> bool {
         match revision.corrects_sql() {
             true => self.differs_only(revision, text, columns).is_some(),
             false => self.engine.is_corrected(text, columns),
@@ -350,7 +267,7 @@ impl Reviewer<'_> {
     }
 
     /// The rare cases in which they differ, if there are no others.
-    fn differs_only(
+    pub(super) fn differs_only(
         self,
         revision: Revision,
         text: &str,
@@ -383,10 +300,14 @@ impl Reviewer<'_> {
             if !seen.insert(view.id) {
                 continue;
             }
-            if !self.corrected_in_view(view).is_empty() {
-                outdated.entry(view.revision.number()).or_default().insert(view.to_string());
+            // Aggregates read their events by their own revision, but with the times that the events were given.
+            let events = view.aggregates().and_then(|aggregates| self.catalog.view_by_id(aggregates.events));
+            let misdated =
+                events.filter(|events| self.harms(events).iter().any(|harm| harm.effect == Effect::Copy));
+            for affected in Some(view).filter(|view| !self.harms(view).is_empty()).into_iter().chain(misdated)
+            {
+                outdated.entry(affected.revision.number()).or_default().insert(affected.to_string());
             }
-            // Aggregates do not depend on the revision of their events.
             let queried = view.derived().into_iter().flat_map(|derived| &derived.inputs);
             unvisited.extend(queried.filter_map(|input| self.catalog.view_by_id(input.view)));
         }
@@ -437,12 +358,15 @@ pub(super) fn difference(old: Revision, new: Revision) -> Option<String> {
 }
 
 /// The expressions of an aggregate, unless they are plain columns.
-fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpression> {
+pub(super) fn expressions_of(aggregate: &Aggregate) -> impl Iterator<Item = &EventExpression> {
     aggregate.expressions().filter(|expression| Name::new(expression.text.as_str()).is_err())
 }
 
 /// Names features, each with the rare cases in which it is wrong, if there are no others.
-fn computes_wrongly(features: &BTreeSet<&Name>, only: impl Fn(&Name) -> Option<&'static str>) -> String {
+pub(super) fn computes_wrongly(
+    features: &BTreeSet<&Name>,
+    only: impl Fn(&Name) -> Option<&'static str>,
+) -> String {
     let described = features.iter().copied().enumerate().map(|(place, name)| {
         match (place < NAMED).then(|| only(name)).flatten() {
             Some(cases) => format!("{name} (only {cases})"),

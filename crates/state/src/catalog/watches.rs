@@ -403,6 +403,27 @@ impl Catalog {
         }
     }
 
+    /// The present watch of a view with the `counts_from` and the `past` that a file states, unless they change nothing.
+    pub fn with_dating_settings(
+        &self,
+        project: &Name,
+        authored: &super::authored::View,
+    ) -> Option<ViewWatch> {
+        let newest = self.view_versions(project, &authored.name).pop()?;
+        let present = self.view_watch(newest).cloned().unwrap_or_else(|| ViewWatch {
+            view: authored.name.clone(),
+            rules: Vec::new(),
+            fresh: None,
+            past: None,
+            unique_ids: None,
+            counts_from: None,
+        });
+        let (counts_from, past) =
+            (authored.counts_from.or(present.counts_from), authored.past.or(present.past));
+        let is_changed = (counts_from, past) != (present.counts_from, present.past);
+        is_changed.then_some(ViewWatch { counts_from, past, ..present })
+    }
+
     /// The `past` of a view, which holds for all its versions.
     pub fn past_of(&self, view: &ViewDefinition) -> Option<Past> {
         self.view_watch(view)?.past

@@ -52,6 +52,8 @@ pub(super) const CORRECTION: u8 = b'T';
 
 /// `C` history → a copy of events, and the commit time before which it lacks them.
 pub(super) const INCOMPLETE_COPY: u8 = b'C';
+/// `1` view → how far `apply` has filled it.
+pub(super) const VERSION_FILL: u8 = b'1';
 /// `P` history → the position of a view.
 pub(super) const POSITION: u8 = b'P';
 /// `R` history, time → a time for which a derived view was refreshed.
@@ -105,6 +107,10 @@ pub(super) fn service(project: &Name, name: &Name, version: u32) -> Vec<u8> {
 
 pub(super) fn incomplete_copy(copy: HistoryId) -> Vec<u8> {
     number(INCOMPLETE_COPY, &copy.0.to_be_bytes())
+}
+
+pub(super) fn version_fill(view: ViewId) -> Vec<u8> {
+    number(VERSION_FILL, &view.0.to_be_bytes())
 }
 
 pub(super) fn position(history: HistoryId) -> Vec<u8> {

@@ -188,6 +188,10 @@ impl Meta {
             self.catalog.begin_copy(copy, since);
             Ok(())
         })?;
+        scan_kind(kv, tree, layout::VERSION_FILL, |_, value| {
+            self.catalog.set_fill(codec::decode("fill of a version", value)?);
+            Ok(())
+        })?;
         scan_kind(kv, tree, layout::SERVICE, |_, value| {
             self.catalog.insert_service(codec::decode("service", value)?);
             Ok(())

@@ -133,8 +133,14 @@ impl Planner<'_> {
             let views = self.catalog.view_by_id(was.view).zip(self.catalog.view_by_id(is.view));
             was.columns == is.columns
                 && views.is_some_and(|(old, new)| {
-                    (old.history, old.ttl) == (new.history, new.ttl)
-                        && revisions::row_rules(old, old_revision) == revisions::row_rules(new, new_revision)
+                    let has_same_order = old.derived().is_some()
+                        || revisions::row_rules(old, old_revision) == revisions::row_rules(new, new_revision);
+                    // An upgrade copies the rows that the stored refreshes have read.
+                    let is_upgraded = old.revision != new.revision
+                        && self.catalog.continues(old.history, new.history)
+                        && old.known_when() == new.known_when();
+                    ((old.history == new.history && has_same_order) || is_upgraded)
+                        && old.ttl == new.ttl
                         && (old.identity == new.identity || !reads_events)
                         && old.features.iter().all(|feature| new.features.contains(feature))
                 })

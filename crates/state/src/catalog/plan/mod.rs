@@ -6,6 +6,7 @@ mod aggregates;
 mod derived;
 mod entity;
 mod event_warnings;
+mod fills;
 mod queries;
 mod service;
 mod size;
@@ -28,7 +29,7 @@ use lineate_types::{
 use minicbor::{Decode, Encode};
 
 use super::{
-    Catalog, RESERVED_PROJECTS, ShorterRetention,
+    Catalog, RESERVED_PROJECTS, ShorterRetention, VersionFill,
     answers::ChangedAnswers,
     authored::{self, ViewKind},
     column_descriptions::{self, COLUMN_DESCRIPTIONS},
@@ -40,6 +41,7 @@ use super::{
 };
 use crate::{Error, level::Level};
 pub(super) use entity::GLOBAL;
+pub use fills::Upgrade;
 pub use queries::QueryOutcome;
 
 /// The effect of applying a definition file.
@@ -55,6 +57,11 @@ pub struct Plan {
     pub moved_writes: Vec<MovedWrites>,
     /// The views whose rows are kept for a shorter time as soon as this is applied.
     pub shorter_retentions: Vec<ShorterRetention>,
+    /// The versions that are filled before they are used, and those whose fill is given up. They are not in `resolved`, because only
+    /// a node can tell whether there are rows, and copy them.
+    pub fills: Vec<VersionFill>,
+    /// What is only applied with `--upgrade`.
+    pub upgrades: Vec<Upgrade>,
     /// The definitions to add.
     pub resolved: Resolved,
     /// The owners, descriptions and tags of all definitions in the file.
@@ -76,6 +83,9 @@ pub struct Resolved {
     /// Changes of rules, checks and monitors. `None` if there is none. Since level 6.
     #[n(3)]
     pub watches: Option<Vec<WatchChange>>,
+    /// The fills that begin or end. `None` if there is none. Since level 20.
+    #[n(4)]
+    pub fills: Option<Vec<VersionFill>>,
 }
 
 impl Resolved {
@@ -111,6 +121,9 @@ impl Resolved {
         let mut aggregates =
             self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
         let mut schedules = self.views.iter().filter_map(|view| view.derived()?.schedule);
+        if self.fills.is_some() {
+            return Level::V0_20;
+        }
         if watches.clone().any(Watch::limits_drift) {
             return Level::DRIFT;
         }
@@ -289,12 +302,14 @@ impl Catalog {
         for view in written.into_iter().chain(computed) {
             planner.any_view(view)?;
             planner.review_view(&view.name);
+            planner.plan_upgrade(&view.name);
         }
         planner.watches()?;
         for service in &file.services {
             planner.service(service).map_err(|error| error.within(&format!("service `{}`", service.name)))?;
         }
-        let Planner { catalog, changes, mut changed_answers, resolved, notes, .. } = planner;
+        planner.check_inputs_are_filled()?;
+        let Planner { catalog, changes, mut changed_answers, fills, upgrades, resolved, notes, .. } = planner;
         let shorter_retentions = retention::shorter(self, &catalog, &resolved.views);
         retention::add_changed_answers(self, &catalog, &shorter_retentions, &mut changed_answers);
         Ok(Plan {
@@ -303,6 +318,8 @@ impl Catalog {
             changes,
             changed_answers,
             shorter_retentions,
+            fills,
+            upgrades,
             resolved,
             notes,
         })
@@ -324,6 +341,8 @@ struct Planner<'a> {
     /// The positions of the views in `changes`, by their names there.
     view_changes: BTreeMap<String, usize>,
     changed_answers: Vec<ChangedAnswers>,
+    fills: Vec<VersionFill>,
+    upgrades: Vec<Upgrade>,
     resolved: Resolved,
     notes: Vec<Note>,
 }
@@ -356,6 +375,8 @@ impl<'a> Planner<'a> {
             changes: Vec::new(),
             view_changes: BTreeMap::new(),
             changed_answers: Vec::new(),
+            fills: Vec::new(),
+            upgrades: Vec::new(),
             resolved: Resolved::default(),
             notes: Vec::new(),
         };
@@ -366,6 +387,9 @@ impl<'a> Planner<'a> {
             planner.entity(entity)?;
         }
         planner.global_entity()?;
+        for view in &file.views {
+            planner.adopt(view);
+        }
         Ok(planner)
     }
 }
@@ -373,7 +397,7 @@ impl<'a> Planner<'a> {
 impl Planner<'_> {
     fn any_view(&mut self, view: &authored::View) -> Result<(), Error> {
         let planned = self.check_kind(view).and_then(|()| match view.kind() {
-            ViewKind::Written => self.view(view),
+            ViewKind::Written => self.view(view).map(|()| self.plan_fill(&view.name)),
             ViewKind::Aggregates { events, aggregates } => self.aggregates(view, events, aggregates),
             ViewKind::Derived { sql } => self.derived(view, sql),
         });
@@ -419,7 +443,12 @@ impl Planner<'_> {
     fn is_unchanged(&self, present: &ViewDefinition, view: &ViewDefinition) -> bool {
         let ViewDefinition { id, version, history, revision, .. } = *present;
         *present == (ViewDefinition { id, version, history, revision, ..view.clone() })
-            && (revision == view.revision || self.reviewer().corrected_in_view(present).is_empty())
+            && (revision == view.revision || !self.is_affected(present))
+    }
+
+    /// Whether a view has a fault that the latest revision of this store cures.
+    fn is_affected(&self, view: &ViewDefinition) -> bool {
+        self.reviewer().harms(view).iter().any(|harm| harm.is_cured_by(self.revising.latest))
     }
 
     /// Adds warnings to the change of the view that was planned last.

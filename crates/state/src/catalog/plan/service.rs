@@ -7,7 +7,7 @@ use lineate_types::{
     ServiceDefinition, ServiceFeature, VersionedName, ViewDefinition, limits, phrase,
 };
 
-use super::{ChangeKind, Planner, check_limit, count, entity::show_keys, event_warnings};
+use super::{ChangeKind, Planner, Upgrade, check_limit, count, entity::show_keys, event_warnings};
 use crate::{
     Error,
     catalog::{
@@ -76,6 +76,17 @@ impl Planner<'_> {
             details.extend(service_change::differences(&self.catalog, present, &service));
             let changed = answers::changed(self.reviewer(), present, &service);
             self.changed_answers.extend(changed);
+            if present.revision != revision
+                && let Some(why) = self.reviewer().fault_of_service(present)
+            {
+                let text = format!(
+                    "service {present} has revision {}, {why}; its upgrade can change lookups",
+                    present.revision
+                );
+                let histories =
+                    self.catalog.views_of(present).map(ViewDefinition::recorded_history).collect();
+                self.upgrades.push(Upgrade { text, histories });
+            }
         }
         // Accepting a finding changes the service, but makes no version.
         let accepted = self.accept_for_service(&service, &authored.accept)?;
@@ -92,7 +103,6 @@ impl Planner<'_> {
         );
         self.warn(event_warnings::misaligned_lists(&self.catalog, &service));
         if kind != ChangeKind::Unchanged {
-            self.warn(event_warnings::hidden_by_deletions(&self.catalog, &service, present.as_ref()));
             self.catalog.insert_service(service.clone());
             self.resolved.services.push(service);
         }

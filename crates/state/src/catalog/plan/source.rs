@@ -90,9 +90,11 @@ impl Planner<'_> {
             .features
             .iter()
             .filter(|feature| !stored.contains(&view.stored_column(feature.name.as_str())));
+        let has_same_rows =
+            previous.history == view.history || self.catalog.continues(previous.history, view.history);
         if let Some(change) = self.change_of(&view.to_string()) {
             let replay = Action::replay_source(&view.name);
-            if previous.history != view.history {
+            if !has_same_rows {
                 let message = phrase!("{replay} reads what the source still has; if you `fill`, do that first"; replay = replay);
                 change.notices.push(Notice::new(NoticeCode::ReplayPossible, message));
                 if source.mirrors_or_compares() {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
-    Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Phrase, Problem, ViewDefinition,
-    limits, phrase,
+    Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Phrase, Problem, Revision,
+    ViewDefinition, limits, phrase,
 };
 
 use super::{
@@ -26,7 +26,7 @@ use crate::{
 impl Planner<'_> {
     pub(super) fn view(&mut self, authored: &authored::View) -> Result<(), Error> {
         let present = self.catalog.view_versions(&self.project, &authored.name).pop().cloned();
-        let mut view = self.resolve_view(authored)?;
+        let mut view = self.resolve_revised(authored, present.as_ref())?;
         let columns = history::first_columns(authored, &view);
         for (feature, column) in view.features.iter_mut().zip(columns) {
             feature.column = column;
@@ -97,13 +97,16 @@ impl Planner<'_> {
             self.push_change(ChangeKind::Unchanged, "view", present.to_string(), vec![], why);
             return Ok(());
         }
-        let lacks_rows = earlier.is_some() || !shares_history;
+        let mut lacks_rows = earlier.is_some() || !shares_history;
         let mut next_step = None;
         if let Some((earlier, reused)) = earlier {
             view = reused;
             let again = format!("{view} has the rows of {earlier} again");
             view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
-            let fill = if crate::catalog::check_events(&present, &view).is_ok() {
+            let fill = if let Some(from) = self.origin_of_fill(&view) {
+                lacks_rows = false;
+                phrase!("it gets those that only {from} has before it answers or takes writes")
+            } else if crate::catalog::check_events(&present, &view).is_ok() {
                 phrase!("{fill} adds those that only later versions have"; fill = Action::fill(&view.name))
             } else {
                 "export and ingest the events that only later versions have".into()
@@ -117,31 +120,15 @@ impl Planner<'_> {
             breaks.splice(0..0, likely_renames(&present, &view));
             breaks.splice(0..0, history::undone_addition(&self.catalog, &present, &view).map(Phrase::from));
             history::begin(&self.catalog, &mut view);
-            let sources = self.catalog.sources_of(&view);
             view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
-            let can_fill =
-                sources.first().is_some_and(|from| crate::catalog::check_events(from, &view).is_ok());
-            let has_other_delay =
-                present.known_after().zip(view.known_after()).is_some_and(|(old, new)| old != new);
-            let how = match never_filled(&sources, &view) {
-                _ if !can_fill && view.identity.is_some() && has_other_delay => {
-                    "its rows must be ingested again; an export has the old delay in `known_at`, which overrides the new one, so \
-                     change that column first"
-                        .into()
-                }
-                _ if !can_fill => {
-                    "its rows must be ingested again".into()
-                }
-                Some((from, to)) => {
-                    phrase!("{from} never becomes {to}, so its rows must be ingested again with the new type")
-                }
-                None => {
-                    let times = history::times_of_filled_rows(&present, &view);
-                    let fill = &*next_step.insert(Action::fill(&view.name));
-                    phrase!("{fill} loads the rows of earlier versions{times}"; fill = fill)
-                }
-            };
-            breaks.insert(0, phrase!("{view} starts empty: {how}"; how = how));
+            if let Some(from) = self.origin_of_fill(&view) {
+                lacks_rows = false;
+                breaks.insert(0, history::filled_before_use(from, &view));
+            } else {
+                let (how, fill) = self.way_to_rows(&present, &view);
+                next_step = fill;
+                breaks.insert(0, phrase!("{view} starts empty: {how}"; how = how));
+            }
         }
         // The stored columns may have changed with the history.
         view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
@@ -155,7 +142,50 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn resolve_view(&self, authored: &authored::View) -> Result<ViewDefinition, Error> {
+    /// Says how a version that starts empty gets its rows. Also returns the fill, if one can bring them.
+    fn way_to_rows(&self, present: &ViewDefinition, view: &ViewDefinition) -> (Phrase, Option<Action>) {
+        let sources = self.catalog.sources_of(view);
+        let can_fill = sources.first().is_some_and(|from| crate::catalog::check_events(from, view).is_ok());
+        let has_other_delay =
+            present.known_after().zip(view.known_after()).is_some_and(|(old, new)| old != new);
+        let how = match never_filled(&sources, view) {
+            _ if !can_fill && view.identity.is_some() && has_other_delay => {
+                "its rows must be ingested again; an export has the old delay in `known_at`, which overrides the new one, so \
+                 change that column first"
+                    .into()
+            }
+            _ if !can_fill => "its rows must be ingested again".into(),
+            Some((from, to)) => {
+                phrase!("{from} never becomes {to}, so its rows must be ingested again with the new type")
+            }
+            None => {
+                let (times, fill) = (history::times_of_filled_rows(present, view), Action::fill(&view.name));
+                return (phrase!("{fill} loads the rows of earlier versions{times}"; fill = &fill), Some(fill));
+            }
+        };
+        (how, None)
+    }
+
+    /// Resolves a view in the latest revision. But it keeps one that does it no harm, since the latest could need a copy of its rows.
+    fn resolve_revised(
+        &self,
+        authored: &authored::View,
+        present: Option<&ViewDefinition>,
+    ) -> Result<ViewDefinition, Error> {
+        let revision = self.revision_of(&authored.name);
+        if let Some(present) =
+            present.filter(|present| present.revision != revision && !self.is_affected(present))
+        {
+            let mut kept = self.resolve_view(authored, present.revision)?;
+            kept.identity = aggregates::identity(authored.identity.as_ref(), &kept)?;
+            if !self.is_affected(&kept) {
+                return Ok(kept);
+            }
+        }
+        self.resolve_view(authored, revision)
+    }
+
+    fn resolve_view(&self, authored: &authored::View, revision: Revision) -> Result<ViewDefinition, Error> {
         let entity = self.entity_of(authored)?;
         let ttl = duration("ttl", authored.ttl.as_deref())?;
         let kept_for = duration("retention", authored.retention.as_deref())?;
@@ -203,7 +233,7 @@ impl Planner<'_> {
             identity: None,
             computation: None,
             files: authored.file_options()?,
-            revision: self.revision_of(&authored.name),
+            revision,
         };
         Ok(self.with_rule_of_time(view))
     }

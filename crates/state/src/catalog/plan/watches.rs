@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lineate_types::{
-    DataType, DurationUs, Hash, Name, Notice, NoticeCode, Phrase, Problem, Revision, VersionedName,
+    DataType, DurationUs, Hash, Name, Notice, NoticeCode, Past, Phrase, Problem, Revision, VersionedName,
     ViewDefinition, limits, phrase,
 };
 
@@ -276,7 +276,9 @@ impl Planner<'_> {
 
 /// Checks that the `past` and the `unique_ids` that a file states have a meaning for its view.
 fn check_dating_settings(authored: &authored::View, view: &ViewDefinition) -> Result<(), Error> {
-    let why = if authored.past.is_some() && view.created_time.is_none() {
+    // A view of an earlier revision says so to keep its rule of time.
+    let restates_anyway = authored.past == Some(Past::Restate) && !view.is_timeless();
+    let why = if authored.past.is_some() && view.created_time.is_none() && !restates_anyway {
         phrase!(
             "`past` needs a `created_time`, since without one every correction reaches earlier labels; add one, such as \
              {created}, or remove `past`";

@@ -55,6 +55,9 @@ impl Meta {
             batch.put(layout::entity(&entity.project, &entity.name), codec::encode(entity));
         }
         unfilled.iter().for_each(|copy| self.begin_copy(at, *copy, batch));
+        for fill in resolved.fills.iter().flatten() {
+            batch.put(layout::version_fill(fill.to), codec::encode(fill));
+        }
         for view in &resolved.views {
             batch.put(layout::view(view.id), codec::encode(view));
             if view.copy().is_some() {
@@ -139,12 +142,13 @@ impl Meta {
         before.map(Some).ok_or_else(|| unrecorded(format!("view {}@v{version}", view.name)))
     }
 
-    /// Checks that the views of all services and the inputs of all views exist, or are added by the same command.
+    /// Checks that the views of all services and fills, and the inputs of all views, exist, or are added by the same command.
     fn check_views(&self, resolved: &Resolved) -> Result<()> {
         let new: BTreeSet<ViewId> = resolved.views.iter().map(|view| view.id).collect();
         let is_there = |view: &ViewId| new.contains(view) || self.catalog.view_by_id(*view).is_some();
         let read = resolved.services.iter().flat_map(|service| &service.features).map(|feature| feature.view);
-        let mut named = read.chain(resolved.views.iter().flat_map(ViewDefinition::inputs));
+        let filled = resolved.fills.iter().flatten().flat_map(|fill| [fill.from, fill.to]);
+        let mut named = read.chain(resolved.views.iter().flat_map(ViewDefinition::inputs)).chain(filled);
         named.find(|view| !is_there(view)).map_or(Ok(()), |view| Err(Error::no_view(view)))
     }
 
