@@ -259,15 +259,29 @@ impl ViewDefinition {
         format!("{event_time} + {known_after}")
     }
 
+    /// The source of the created time of a view that states none. It is a delay of zero, in a spelling that [`Self::after`] never returns.
+    /// So a stated `date + 0d` can say that rows hold from the start of their day, while the default says nothing.
+    pub fn default_delay(event_time: &Name) -> String {
+        format!("{event_time} + 0us")
+    }
+
+    /// Whether its definition names a created time or a delay. Otherwise it has none, or [the default](Self::default_delay).
+    pub fn states_created_time(&self) -> bool {
+        let is_default =
+            |column: &Name| self.source_of(column) == Some(Self::default_delay(&self.event_time).as_str());
+        self.created_time.as_ref().is_some_and(|column| !is_default(column))
+    }
+
     /// How long after its event time a row without a created time is known. `None` if the definition does not say it.
     pub fn known_after(&self) -> Option<KnownAfter> {
         let source = self.source_of(self.created_time.as_ref()?)?;
         source.strip_prefix(self.event_time.as_str())?.strip_prefix(" + ")?.parse().ok()
     }
 
-    /// When rows are known, as written in a definition: the column of the created time, or `date + 1d`.
+    /// When rows are known, as written in a definition: the column of the created time, or `date + 1d`. `None` if it does not say.
     pub fn known_when(&self) -> Option<String> {
         match self.known_after() {
+            Some(_) if !self.states_created_time() => None,
             Some(known_after) => Some(Self::after(&self.event_time, known_after)),
             None => self.created_time.as_ref().map(Name::to_string),
         }

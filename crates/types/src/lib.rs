@@ -34,6 +34,7 @@ mod peer_id;
 mod percent;
 mod period;
 mod piece_hasher;
+pub mod prediction_log;
 mod principal;
 mod problem;
 pub mod program_version;

@@ -15,6 +15,7 @@ use lineate_segment::schema::arrow_field;
 use lineate_state::catalog::Catalog;
 use lineate_types::{
     DataType, Feature, HistoryId, KeyFeature, KeyType, Name, ServiceDefinition, ViewDefinition,
+    prediction_log::{KEY, MODEL, SERVICE, TIME, service_column},
 };
 use sha2::{Digest, Sha256};
 
@@ -22,11 +23,7 @@ use super::{Condition, ForeignKey};
 
 pub use layout::LogLayout;
 
-const KEY: &str = "prediction_id";
-const TIME: &str = "as_of";
 const LOOKED_UP_AT: &str = "looked_up_at";
-const MODEL: &str = "model";
-const SERVICE: &str = "service";
 const OUTPUT: &str = "output";
 /// The greatest length of a column's name.
 const NAME_BYTES: usize = 63;
@@ -126,14 +123,6 @@ impl<'a> PredictionLog<'a> {
         let times = features.filter(|feature| feature.data_type == DataType::Timestamp);
         times.map(|feature| &feature.name).filter(|name| !is_taken(name)).collect()
     }
-}
-
-/// Returns the column that names the service of each row, if the view is a log of predictions.
-fn service_column(view: &ViewDefinition) -> Option<&Feature> {
-    let text =
-        |name| view.feature(name).map(|(_, found)| found).filter(|found| found.data_type == DataType::String);
-    let has_key = matches!(view.keys.as_slice(), [key] if key.name.as_str() == KEY);
-    text(SERVICE).filter(|_| has_key && view.event_time.as_str() == TIME && text(MODEL).is_some())
 }
 
 fn keys_of_version(catalog: &Catalog, log: &ViewDefinition) -> Vec<ForeignKey> {

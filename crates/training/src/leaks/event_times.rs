@@ -36,6 +36,8 @@ pub(super) fn assumed_known<'v>(
         let view = &*read.plan.view;
         let sources = match (view.derived(), read.visibility.mode) {
             (None, MatchMode::Event) => vec![view.clone()],
+            // With the default delay of zero, this mode gives history the same rows.
+            (None, MatchMode::Known) if view.can_be_live() => vec![view.clone()],
             // The inputs of a shared view are private.
             (Some(_), MatchMode::Event | MatchMode::Known) if !read.is_foreign => {
                 periodic_inputs(node, view, found)
@@ -44,7 +46,7 @@ pub(super) fn assumed_known<'v>(
         };
         let rows = node.rows().read();
         for source in
-            sources.iter().filter(|source| source.created_time.is_none() && have_times(&rows, source))
+            sources.iter().filter(|source| !source.states_created_time() && have_times(&rows, source))
         {
             if told.insert(source.id) {
                 notices.push((read, notice(&rows, read, source, found)));

@@ -74,10 +74,11 @@ impl RoundTimes {
             && phases.iter().all(is_near_first)
             && with_next.all(|(time, next)| next.abs_diff(*time) > shift_us.unsigned_abs());
 
-        let delay_us = events.known_after().map(|delay| match delay {
-            KnownAfter::Duration(delay) => delay.0,
-            KnownAfter::Months(_) => i64::MAX,
-        });
+        let delay_us =
+            events.known_after().filter(|_| events.states_created_time()).map(|delay| match delay {
+                KnownAfter::Duration(delay) => delay.0,
+                KnownAfter::Months(_) => i64::MAX,
+            });
         // Daily totals that are loaded once a week are no weekly totals.
         if period_us > DAY_US && delay_us.is_some_and(|delay_us| delay_us < period_us) {
             return None;

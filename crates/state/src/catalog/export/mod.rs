@@ -165,7 +165,7 @@ fn is_implied(entity: &EntityDefinition) -> bool {
 }
 
 /// Whether a view has held rows, rejected messages or the results of checks. Plans derive these views from other definitions.
-fn is_defined_by_store(view: &ViewDefinition) -> bool {
+pub(super) fn is_defined_by_store(view: &ViewDefinition) -> bool {
     let is_same = |own: &authored::View| own.name == view.name && own.entity.as_ref() == Some(&view.entity);
     holds_rows_of(view).is_some()
         || rejects_of(view).is_some()

@@ -104,8 +104,7 @@ fn written_columns(view: &ViewDefinition, descriptions: &BTreeMap<String, String
         Some(view.event_time.clone())
     };
     let created_time = view.created_time.as_ref().and_then(|column| match view.known_after() {
-        // That is the default, so a file need not state it.
-        Some(CreatedTime::NO_DELAY) if view.can_be_live() && *column == CreatedTime::default_column(view) => {
+        Some(_) if !view.states_created_time() => {
             from.remove(column);
             None
         }

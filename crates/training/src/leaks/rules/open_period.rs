@@ -37,7 +37,7 @@ pub(in crate::leaks) fn applies(view: &ReadView<'_>, purpose: Purpose) -> bool {
     let ignores_created_time = view.visibility.mode == MatchMode::Event && purpose == Purpose::Report;
     view.stored.derived().is_none()
         && !view.stored.is_timeless()
-        && (view.stored.created_time.is_none() || ignores_created_time)
+        && (!view.stored.states_created_time() || ignores_created_time)
         && times_of_day(segment_bounds(view)).is_some()
 }
 
@@ -67,7 +67,7 @@ pub(in crate::leaks) fn check(search: &mut LeakSearch<'_>, view: &ReadView<'_>, 
         false => ", and name the zone of these local days in its `files`, as `time_zone`",
     };
     let cure = match event_time {
-        _ if view.stored.created_time.is_some() => {
+        _ if view.stored.states_created_time() => {
             "Use the default mode, in which the created time counts.".into()
         }
         None => {
