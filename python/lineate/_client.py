@@ -59,6 +59,12 @@ class Client:
             raise InvalidError(f'`past` is "keep" or "restate", and not {past!r}')
         return past or ""
 
+    def counts_from(self, counts_from: str | None) -> str:
+        """The `counts_from` for a request."""
+        if counts_from not in (None, "own_time", "arrival"):
+            raise InvalidError(f'`counts_from` is "own_time" or "arrival", and not {counts_from!r}')
+        return counts_from or ""
+
     def upload(self, source: Source, on_progress: Progress | None = None) -> Uploaded:
         """Uploads a file or rows for a later change."""
         return upload_patiently(self.connection, source, on_progress)

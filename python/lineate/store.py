@@ -354,6 +354,7 @@ class Store:
         again: bool = False,
         once: str | None = None,
         past: str | None = None,
+        counts_from: str | None = None,
         replace: str | Load | None = None,
         reason: str = "",
         yes: bool = False,
@@ -385,7 +386,11 @@ class Store:
 
         `past` concerns a correction or deletion that leaves its created time alone. With `"restate"`, it
         replaces the old row for earlier labels too. With `"keep"`, it counts from when it is loaded. The default is the
-        `past` of the view, or else `"restate"`.
+        `past` of the view, or else `"keep"`.
+
+        Once a view is live, no row counts before it is loaded. With `counts_from="own_time"`, the rows are history all
+        the same, and `"arrival"` makes the view live. One of them is needed for new rows that are mostly over a week
+        old in a live view, and for `replace="all"` if a promoted model reads the view.
         """
         replace = replace.node if isinstance(replace, Load) else replace
         if isinstance(replace, bool):
@@ -407,6 +412,7 @@ class Store:
             again=bool(again),
             once=once or "",
             past=self._client.past(past),
+            counts_from=self._client.counts_from(counts_from),
             columns=columns,
             strict=bool(strict),
             file_options=self._client.file_options(files),
@@ -455,6 +461,7 @@ class Store:
         strict: bool = False,
         again: bool = False,
         past: str | None = None,
+        counts_from: str | None = None,
         replace: str | None = None,
         files: FileOptions | None = None,
         on_progress: Progress | None = None,
@@ -469,6 +476,7 @@ class Store:
             again=bool(again),
             replace=replace or "",
             past=self._client.past(past),
+            counts_from=self._client.counts_from(counts_from),
             columns=columns,
             strict=bool(strict),
             file_options=options,
@@ -489,6 +497,7 @@ class Store:
         strict: bool = False,
         allow_absent: bool = False,
         past: str | None = None,
+        counts_from: str | None = None,
         files: FileOptions | None = None,
     ) -> int:
         """Writes rows at once, and returns their number. Takes one dictionary, or the same as `ingest` except for
@@ -500,7 +509,7 @@ class Store:
 
         `past` concerns a correction or deletion that leaves its created time alone. With `"keep"`, it counts
         from when it is pushed. With `"restate"`, it replaces the old row for earlier labels too. The default is the
-        `past` of the view, or else `"keep"`.
+        `past` of the view, or else `"keep"`. `counts_from` is as for `ingest`, but old rows are never refused.
         """
         _check_columns(columns)
         self._edits.warn_if_edited(view)
@@ -510,6 +519,7 @@ class Store:
             strict=bool(strict),
             allow_absent=bool(allow_absent),
             past=self._client.past(past),
+            counts_from=self._client.counts_from(counts_from),
             file_options=self._client.file_options(files),
         )
         with advising(rows), runs.pushing(self, opening.view):

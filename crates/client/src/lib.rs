@@ -68,7 +68,7 @@ pub use error::Error;
 pub use input::check_input;
 pub use into_view::IntoView;
 pub use lineate_proto::v1;
-pub use lineate_types::Past;
+pub use lineate_types::{CountsFrom, Past};
 pub use model_files::ModelDownload;
 pub use online::Answer;
 pub use predictions::Predictions;

@@ -1,6 +1,6 @@
 //! Conversions between message fields and the types of `lineate-types`.
 
-use lineate_types::{FileOptionError, FileOptions, Hash, MatchMode, Past};
+use lineate_types::{CountsFrom, FileOptionError, FileOptions, Hash, MatchMode, Past};
 
 use crate::{
     Error,
@@ -111,6 +111,12 @@ impl v1::IngestRequest {
     pub fn with_past(self, past: Past) -> Self {
         Self { past: past.to_string(), ..self }
     }
+
+    /// Says from when the rows count, whatever their view says.
+    #[must_use]
+    pub fn with_counts_from(self, counts_from: CountsFrom) -> Self {
+        Self { counts_from: counts_from.to_string(), ..self }
+    }
 }
 
 impl v1::PushOpen {
@@ -118,6 +124,12 @@ impl v1::PushOpen {
     #[must_use]
     pub fn with_past(self, past: Past) -> Self {
         Self { past: past.to_string(), ..self }
+    }
+
+    /// Says from when the rows count, whatever their view says.
+    #[must_use]
+    pub fn with_counts_from(self, counts_from: CountsFrom) -> Self {
+        Self { counts_from: counts_from.to_string(), ..self }
     }
 }
 

@@ -31,6 +31,7 @@ pub mod read;
 mod replica;
 mod request_memory;
 pub mod rules;
+pub mod timing;
 
 pub use cancellation::Cancellation;
 pub use error::{Error, Result};

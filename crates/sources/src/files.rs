@@ -150,6 +150,7 @@ pub(crate) async fn follow(
         let complete_until =
             if left.is_empty() { Some(now) } else { listed_at.filter(|_| changing.is_none()) };
         writer.check_current()?;
+        writer.note_caught_up(complete_until).await?;
         task.observe(|seen| {
             seen.complete_until = complete_until.max(seen.complete_until);
             (seen.behind, seen.of_reader) = (Some(left.len() as u64), notices);

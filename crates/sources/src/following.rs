@@ -106,7 +106,10 @@ pub(crate) async fn follow(task: &Task, writer: &mut SourceWriter<'_>) -> Result
                 answer.send(writer.survey_need()).map_err(|_| Failure::Closed)?
             }
             Ok(Some(Event::Columns(table))) => writer.check_columns(table)?,
-            Ok(Some(Event::Progress(progress))) => report(task, progress),
+            Ok(Some(Event::Progress(progress))) => {
+                writer.note_caught_up(progress.complete_until).await?;
+                report(task, progress);
+            }
             Ok(Some(Event::ModifiedAt(time))) => task.observe(|seen| seen.modified_at = Some(time)),
             Ok(Some(Event::Rows(messages))) => {
                 task.observe(|_| ());

@@ -129,6 +129,7 @@ pub(crate) async fn follow(
             growing_since = Instant::now();
         }
         writer.check_current()?;
+        writer.note_caught_up(complete_until).await?;
         unsettled_since =
             if complete_until.is_some() { None } else { Some(unsettled_since.unwrap_or_else(Instant::now)) };
         task.observe(|seen| seen.modified_at = modified_at);

@@ -56,9 +56,12 @@ pub(crate) struct Task {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
-            Error::Refused(Refusal::PositionChanged | Refusal::RowsErased | Refusal::CatalogChanged) => {
-                Self::Closed
-            }
+            Error::Refused(
+                Refusal::PositionChanged
+                | Refusal::RowsErased
+                | Refusal::CatalogChanged
+                | Refusal::BecameLive,
+            ) => Self::Closed,
             error => Self::Outage(error.phrase()),
         }
     }

@@ -113,11 +113,15 @@ pub enum ErrorCode {
     NoTime,
     /// Files cannot be compared with a view, because it has events or derives its times. They can only be loaded whole.
     NotComparable,
+    /// The rows of a load can be history or late arrivals, so the load or its view must say `counts_from`.
+    NeedsCountsFrom,
+    /// A definition is affected by a fault of its revision, and the request has not agreed to its upgrade or named its version.
+    NeedsUpgrade,
 }
 
 impl ErrorCode {
     /// Every code, for tables and tests.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 19] = [
         Self::MissingColumn,
         Self::MissingKey,
         Self::MissingRequestData,
@@ -135,6 +139,8 @@ impl ErrorCode {
         Self::StoreInUse,
         Self::NoTime,
         Self::NotComparable,
+        Self::NeedsCountsFrom,
+        Self::NeedsUpgrade,
     ];
 
     /// The stable name in the details of errors.
@@ -157,6 +163,8 @@ impl ErrorCode {
             Self::StoreInUse => "store_in_use",
             Self::NoTime => "no_time",
             Self::NotComparable => "not_comparable",
+            Self::NeedsCountsFrom => "needs_counts_from",
+            Self::NeedsUpgrade => "needs_upgrade",
         }
     }
 

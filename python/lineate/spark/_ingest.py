@@ -36,6 +36,7 @@ def ingest(
     *,
     once: str | None = None,
     past: str | None = None,
+    counts_from: str | None = None,
     columns: Mapping[str, str] | None = None,
     strict: bool = False,
     name: str | None = None,
@@ -43,8 +44,8 @@ def ingest(
     """Loads a data frame into a view as one atomic change. A failed or repeated task loses and doubles nothing.
 
     Rows are never skipped because the view has them already. So name a load that a scheduler may repeat with `once`: if
-    the view has a load of this name, nothing is loaded. `past`, `columns`, `strict` and `name` are as for
-    `Store.ingest`.
+    the view has a load of this name, nothing is loaded. `past`, `counts_from`, `columns`, `strict` and `name` are as
+    for `Store.ingest`.
 
     It takes the types that `read` returns. If the leader changes before the commit, the frame is computed again.
     """
@@ -61,6 +62,7 @@ def ingest(
         view=client.reference(_name(view)),
         once=once or f"spark-{uuid.uuid4()}",
         past=client.past(past),
+        counts_from=client.counts_from(counts_from),
         columns=columns,
         strict=bool(strict),
         run=store._run_id(),
@@ -71,7 +73,16 @@ def ingest(
             sent = _tasks.results(frame.coalesce(LOAD_FILES), functools.partial(_uploaded, reach, schema, hold))
             if not sent:
                 empty = schema.empty_table()
-                return store.ingest(view, empty, once=once, past=past, columns=columns, strict=strict, name=name)
+                return store.ingest(
+                    view,
+                    empty,
+                    once=once,
+                    past=past,
+                    counts_from=counts_from,
+                    columns=columns,
+                    strict=strict,
+                    name=name,
+                )
             del request.files[:]
             for number, (upload_id, content, _) in enumerate(sent, 1):
                 request.files.add(upload_id=upload_id, hash=content, name=f"{name} (part {number})")

@@ -13,11 +13,13 @@ use lineate_replica::{
     ErasedEntities, Replica, Result,
     read::dating::{Dater, Edits, Sender, Sending},
     rules::{Breaches, Rules},
+    timing::timed_rows,
 };
 use lineate_segment::{logical_hash::TableHasher, schema::ViewSchema};
-use lineate_types::{Hash, Notice, ViewDefinition};
+use lineate_state::command::WriteTiming;
+use lineate_types::{Hash, Notice, TimestampUs, ViewDefinition};
 
-use super::{Dating, RuleCheck};
+use super::{Dating, LoadPolicy, RuleCheck};
 use crate::{
     Screened, Written,
     range_writer::RangeWriter,
@@ -33,13 +35,17 @@ pub struct LoadSink<'a> {
     pub writer: RowWriter<'a>,
 }
 
-/// Leaves out erased keys, applies the rules, and dates and hashes the rows.
+/// Leaves out erased keys, applies the rules, and times, dates and hashes the rows.
 pub struct RowPreparer<'a> {
+    view: &'a ViewDefinition,
     schema: &'a ViewSchema,
     erased: Option<&'a ErasedEntities>,
     rules: RuleCheck<'a>,
     /// Which rows of files the rules have stopped so far.
     stopped: BooleanBufferBuilder,
+    timing: WriteTiming,
+    /// When the writing began. A later created time is still ahead.
+    began: TimestampUs,
     dating: RowDating<'a>,
     hasher: TableHasher,
     slicer: Slicer<'a>,
@@ -96,7 +102,7 @@ pub struct RowCounts {
     pub held: u64,
     /// The rows that were left out because of an erasure.
     pub erased: u64,
-    /// The written rows whose created time is null, if the view has created times.
+    /// The written rows whose created time is null, if the view has created times and the write is not live.
     pub untimed: u64,
     /// The rules that the rows break.
     pub breaches: Breaches,
@@ -121,13 +127,14 @@ impl<'a> RowPreparer<'a> {
         schema: &'a ViewSchema,
         slicer: Slicer<'a>,
         erased: Option<&'a ErasedEntities>,
-        rules: RuleCheck<'a>,
-        dating: Dating<'a>,
+        policy: LoadPolicy<'a>,
     ) -> Result<Self> {
+        let LoadPolicy { erased: _, rules, timing, dating } = policy;
+        let began = replica.commands.now();
         let dating = match dating {
             Dating::Kept => RowDating::Kept,
             Dating::MoveEvents => match Dater::of(replica, view, schema).filter(Dater::has_unique_ids) {
-                Some(dater) => RowDating::MoveEvents(dater, (replica.commands.now(), Sender::Copy)),
+                Some(dater) => RowDating::MoveEvents(dater, (began, Sender::Copy)),
                 None => RowDating::Kept,
             },
             Dating::Edited { edits, sending, replaced } => {
@@ -136,7 +143,18 @@ impl<'a> RowPreparer<'a> {
             }
         };
         let hasher = TableHasher::new(schema.arrow())?;
-        Ok(Self { schema, erased, rules, stopped: BooleanBufferBuilder::new(0), dating, hasher, slicer })
+        Ok(Self {
+            view,
+            schema,
+            erased,
+            rules,
+            stopped: BooleanBufferBuilder::new(0),
+            timing,
+            began,
+            dating,
+            hasher,
+            slicer,
+        })
     }
 
     /// Applies the policy to the next canonical rows.
@@ -160,9 +178,10 @@ impl<'a> RowPreparer<'a> {
         let kept = if is_of_files { self.leave_out_erased(kept, &mut counts)? } else { kept };
 
         // Dating can add and drop rows, so only its result is hashed and counted.
-        let kept = self.date(kept)?;
+        let kept = self.date(self.timed(self.view, kept)?)?;
         self.hasher.update(&kept)?;
         let created_times = self.schema.created_time().and_then(|position| kept.columns().get(position));
+        let created_times = created_times.filter(|_| self.timing != WriteTiming::Live);
         counts.untimed = created_times.map_or(0, |times| times.null_count() as u64);
         counts.held = held.as_ref().map_or(0, |held| held.num_rows() as u64);
         counts.breaches = breaches;
@@ -177,11 +196,17 @@ impl<'a> RowPreparer<'a> {
         Ok(staying)
     }
 
+    /// Rules and erasures judge the times that rows state, so this must follow them.
+    fn timed(&self, view: &ViewDefinition, rows: RecordBatch) -> Result<RecordBatch> {
+        timed_rows(view, rows, self.timing, self.began)
+    }
+
     /// `passed` are the other rows of the same batch.
     fn date_held(&self, held: RecordBatch, passed: &RecordBatch) -> Result<RecordBatch> {
-        let RowDating::Edited { of_held: Some((dater, sending)), .. } = &self.dating else { return Ok(held) };
         let Some(held_view) = self.rules.side_view() else { return Ok(held) };
-        let edits = dater.date_held((held_view, &held), passed, *sending)?;
+        let held = self.timed(held_view, held)?;
+        let RowDating::Edited { of_held: Some((dater, sending)), .. } = &self.dating else { return Ok(held) };
+        let edits = dater.date_held((held_view, &held), &self.timed(self.view, passed.clone())?, *sending)?;
         Ok(edits.apply(&held, &ViewSchema::of(held_view), 0)?.0)
     }
 

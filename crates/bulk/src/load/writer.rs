@@ -1,12 +1,9 @@
 //! Writes the rows of a load to segments: those of its view, of the copies by second keys, and of the view with its held rows.
 
 use arrow::buffer::BooleanBuffer;
-use lineate_replica::{Replica, Result};
+use lineate_replica::{Replica, Result, timing::stated_timing};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
-use lineate_state::{
-    catalog::watches::holds_rows_of,
-    command::{CopiedRows, WriteTiming},
-};
+use lineate_state::command::{CopiedRows, WriteTiming};
 use lineate_storage::blob::Lease;
 use lineate_types::{Hash, ViewDefinition, ViewId};
 
@@ -78,15 +75,14 @@ impl<'a> LoadWriter<'a> {
         on_segment: impl FnMut(Written) -> Result<()>,
     ) -> Result<(WrittenLoad, T)> {
         let Self { replica, view, policy, writes_copies } = self;
-        let LoadPolicy { erased, rules, timing, dating } = policy;
-        let timing = Some(timing).filter(|_| view.can_be_live() && holds_rows_of(view).is_none());
+        let timing = stated_timing(view, policy.timing);
 
         // The copies are listed first, so that the erased keys include those of their entities.
         let copies: Vec<ViewDefinition> = match writes_copies {
             true => replica.meta().catalog().copies_of(view.history).into_iter().cloned().collect(),
             false => Vec::new(),
         };
-        let erased = erased.keys_of(replica, view);
+        let erased = policy.erased.keys_of(replica, view);
 
         let lease = replica.blobs.lease();
         let blobs = replica.blobs.new_blobs(&lease);
@@ -97,7 +93,7 @@ impl<'a> LoadWriter<'a> {
         };
         let target = target_of(view);
         let copy_targets: Vec<Target<'_>> = copies.iter().map(target_of).collect();
-        let side_view = rules.side_view().cloned();
+        let side_view = policy.rules.side_view().cloned();
         let (pooled, side) = with_side_rows(&blobs, side_view.as_ref(), |take_side| {
             SegmentPool::run_with_copies(
                 &target,
@@ -110,16 +106,9 @@ impl<'a> LoadWriter<'a> {
                         .map(|(pool, copy)| RangeWriter::new(pool, &copy.schema));
                     let ranges = RangeWriter::new(pool, &target.schema).with_copies(copy_writers.collect());
                     let slicer = ranges.slicer();
-                    let writer = RowWriter::new(view, ranges, take_side, erased.as_ref(), &rules);
-                    let preparer = RowPreparer::new(
-                        replica,
-                        view,
-                        &target.schema,
-                        slicer,
-                        erased.as_ref(),
-                        rules,
-                        dating,
-                    )?;
+                    let writer = RowWriter::new(view, ranges, take_side, erased.as_ref(), &policy.rules);
+                    let preparer =
+                        RowPreparer::new(replica, view, &target.schema, slicer, erased.as_ref(), policy)?;
                     let mut sink = LoadSink { preparer, writer };
                     let produced = produce(&mut sink)?;
                     let replaced = sink.writer.finish(on_segment)?;

@@ -26,6 +26,7 @@ struct PushOptions {
     strict: bool,
     allow_absent: bool,
     past: String,
+    counts_from: String,
 }
 
 pub(super) async fn answer(
@@ -52,7 +53,7 @@ pub(super) async fn answer(
     let reading = Reading { is_strict: options.strict, ..Reading::default() };
     let pusher =
         push::open(&app, &view, &reading)?.with_options(&FileOptions::default(), options.allow_absent);
-    let pusher = push::with_past(&app, pusher, &options.past)?;
+    let pusher = push::with_dating(&app, pusher, &options.past, &options.counts_from)?;
     let ack = push::write_lines(&app, &view, &pusher, lines, key).await?;
     let document = json!({
         "rows": ack.rows,

@@ -15,7 +15,7 @@ use std::{
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use lineate_client::{
-    Client, IntoView, Past, UploadSource, Uploaded,
+    Client, CountsFrom, IntoView, Past, UploadSource, Uploaded,
     v1::{IngestRequest, LoadReport},
 };
 use lineate_ledger::render::joined_lines;
@@ -44,7 +44,8 @@ Examples:
   lineate ingest weather 2013/ '2014/**/*.csv.gz'    many files, one atomic load
   lineate ingest weather s3://bucket/weather/        with the credentials in the environment
   lineate ingest weather weather.parquet --plan    what would change, and for which live models
-  lineate ingest orders export.csv --past keep     earlier labels keep their values
+  lineate ingest orders fixed.csv --past restate   earlier labels get the corrections, too
+  lineate ingest orders 2019/ --counts-from own_time    history for a view that is live
   lineate ingest plans plans.csv --replace all     the view then has only these rows
   lineate ingest spend sales.csv --column amount='Total Amount'
   lineate ingest totals --sql \"SELECT id, max(ts) AS ts, sum(x) AS x FROM sales__events GROUP BY id\"
@@ -54,8 +55,8 @@ boolean `__deleted`, which deletes the key and needs no features. Rows may be la
 means the commit time. Files that the view has already are skipped. Other columns are left out, and values may have \
 another type if nothing is lost. All of this is reported; docs/files.md has the rules.
 
-A correction or deletion that leaves its created time alone replaces the old row for earlier labels too, which \
-repairs wrong history. With --past keep, it counts from when it is loaded, which suits an export of rows that have changed.";
+History counts from its own times. Once a view is live, no row counts before it is loaded; docs/time.md has the rule. \
+A correction or deletion leaves earlier labels alone. To repair wrong history, add --past restate.";
 
 /// Loads files into a feature view, atomically
 ///
@@ -79,9 +80,12 @@ pub(crate) struct Arguments {
     /// Load nothing if the view has a load of this name, whatever its content; for jobs that are retried
     #[arg(long, value_name = "NAME", conflicts_with_all = ["again", "replace"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
     once: Option<String>,
-    /// Whether corrections `keep` the values of earlier labels, or `restate` them [default: the view's, or restate]
+    /// Whether corrections `keep` the values of earlier labels, or `restate` them [default: the view's, or keep]
     #[arg(long, value_name = "WHAT")]
     past: Option<Past>,
+    /// Whether the rows count from their `own_time`, as history, or from their `arrival` [default: arrival, once the view is live]
+    #[arg(long, value_name = "WHEN")]
+    counts_from: Option<CountsFrom>,
     /// Load nothing: count the current values that would change, and name the live models that read them
     #[arg(long)]
     plan: bool,
@@ -110,8 +114,22 @@ pub(crate) async fn run(
     output: &mut Output,
 ) -> Result<Outcome, Error> {
     let mut started = Instant::now();
-    let Arguments { view, files, sql, again, once, past, plan, replace, reason, yes, run, reading, options } =
-        arguments;
+    let Arguments {
+        view,
+        files,
+        sql,
+        again,
+        once,
+        past,
+        counts_from,
+        plan,
+        replace,
+        reason,
+        yes,
+        run,
+        reading,
+        options,
+    } = arguments;
     let (file_options, inputs) = (options.message()?, Inputs::find(&files).await?);
     let replaces_all = replace.as_deref() == Some("all");
     if plan && replace.is_some() && !replaces_all {
@@ -144,6 +162,7 @@ pub(crate) async fn run(
         reason,
         once: once.clone().unwrap_or_default(),
         past: past.map(|past| past.to_string()).unwrap_or_default(),
+        counts_from: counts_from.map(|time| time.to_string()).unwrap_or_default(),
         unconfirmed: replaces_all && !yes,
         ..IngestRequest::default()
     };

@@ -15,7 +15,7 @@ use std::{
 use clap::Args;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use lineate_client::{
-    Client, IntoView, Past, PushSummary, Rows,
+    Client, CountsFrom, IntoView, Past, PushSummary, Rows,
     v1::{self, Progress, PushOpen, progress::Unit},
 };
 use lineate_intake::is_json_lines;
@@ -47,8 +47,8 @@ Examples:
 Each line is an object with every column of the view. Others are left out and reported. `\"__deleted\": true` deletes \
 the key and needs no features.
 
-In a view with a created time, a correction or deletion that leaves that time alone counts from when it is \
-pushed. To repair wrong history, add --past restate: it then replaces the old row for earlier labels too.
+History counts from its own times. Once a view is live, no row counts before it is pushed; docs/time.md has the rule. \
+A correction or deletion leaves earlier labels alone. To repair wrong history, add --past restate.
 
 Rows are sent in batches. Each batch is atomic, and durable when acknowledged. If a line is rejected, earlier batches \
 stay written, and the error says up to which line. After a lost connection the push continues, and nothing is written \
@@ -77,6 +77,9 @@ pub(crate) struct Arguments {
     /// Whether corrections `keep` the values of earlier labels, or `restate` them [default: the view's, or keep]
     #[arg(long, value_name = "WHAT")]
     past: Option<Past>,
+    /// Whether the rows count from their `own_time`, as history, or from their `arrival` [default: arrival, once the view is live]
+    #[arg(long, value_name = "WHEN")]
+    counts_from: Option<CountsFrom>,
     #[command(flatten)]
     reading: ReadingArguments,
     #[command(flatten)]
@@ -89,12 +92,21 @@ pub(crate) async fn run(
     output: &mut Output,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Outcome, Error> {
-    let Arguments { view, files, allow_absent, past, reading, options } = arguments;
+    let Arguments { view, files, allow_absent, past, counts_from, reading, options } = arguments;
     let IntoView { view, columns, strict } = reading.into_view(&view);
     let (started, file_options) = (Instant::now(), options.message()?);
     let past = past.map(|past| past.to_string()).unwrap_or_default();
-    let open =
-        PushOpen { view: view.clone(), session: None, columns, strict, file_options, allow_absent, past };
+    let counts_from = counts_from.map(|time| time.to_string()).unwrap_or_default();
+    let open = PushOpen {
+        view: view.clone(),
+        session: None,
+        columns,
+        strict,
+        file_options,
+        allow_absent,
+        past,
+        counts_from,
+    };
     let written = RefCell::new(Written { view: view.clone(), ..Written::default() });
     let push = Push { client, open, written: &written };
     let summary = tokio::select! {

@@ -7,7 +7,9 @@ use std::{
 
 use lineate_intake::Reading;
 use lineate_state::LoadId;
-use lineate_types::{EntityKey, FileOptions, Hash, Name, Notice, Past, RunRef, TimestampUs, VersionedName};
+use lineate_types::{
+    CountsFrom, EntityKey, FileOptions, Hash, Name, Notice, Past, RunRef, TimestampUs, VersionedName,
+};
 
 /// A completely uploaded file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +47,8 @@ pub struct LoadWithOptions {
     pub(crate) once: Option<String>,
     /// What the request says about earlier labels. `None` leaves that to the view.
     pub past: Option<Past>,
+    /// From when its rows count. `None` leaves that to the view.
+    pub counts_from: Option<CountsFrom>,
 }
 
 impl LoadWithOptions {
@@ -59,12 +63,18 @@ impl LoadWithOptions {
     pub fn with_past(self, past: Option<Past>) -> Self {
         Self { past, ..self }
     }
+
+    /// Says from when the rows count. `None` leaves that to the view.
+    #[must_use]
+    pub fn with_counts_from(self, counts_from: Option<CountsFrom>) -> Self {
+        Self { counts_from, ..self }
+    }
 }
 
 impl LoadRequest {
     /// Says how the files are read. The options of the view count for what is not stated.
     pub fn with_options(self, options: FileOptions) -> LoadWithOptions {
-        LoadWithOptions { request: self, options, once: None, past: None }
+        LoadWithOptions { request: self, options, once: None, past: None, counts_from: None }
     }
 }
 

@@ -14,6 +14,7 @@ mod recognition;
 mod replayed;
 mod sources;
 mod timeless;
+mod timing;
 mod totals;
 mod values;
 
@@ -44,6 +45,7 @@ use self::{
     files::{Files, LoadedRows},
     recognition::recognise,
     sources::{Source, Sources},
+    timing::LoadedTimes,
     totals::SteppedWindows,
 };
 pub use self::{
@@ -142,7 +144,7 @@ pub(crate) async fn ingest(
         return Ok(report);
     }
     check_load(request.past, replaced.is_some())?;
-    let route = LoadRoute::Request(request.past);
+    let route = LoadRoute::of(request);
     let find_receivers = || receivers(replica, request.project.as_ref(), &request.view);
     let (mut receivers, mut attempt) = (find_receivers()?, 1);
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
@@ -152,8 +154,8 @@ pub(crate) async fn ingest(
     let requested =
         requested.map(|file| RequestedFile { path: &file.path, hash: file.hash(), identity: file.identity });
     let requested: Vec<RequestedFile<'_>> = requested.collect();
-    // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows or the first rows of a
-    // view without times, or is one of a few attempts. So the loop ends.
+    // Each round but the last skips a file that another load added meanwhile, follows an erasure of rows, the first rows of a view
+    // without times or the first live write, or is one of a few attempts. So the loop ends.
     loop {
         let asked_for = asked_for(&receivers)?;
         cancellation.check()?;
@@ -387,8 +389,8 @@ impl Loading<'_> {
     }
 
     /// Commits and records the written rows, with the erasable paths and hashes of the files. Returns `None` if another
-    /// load brought one of them meanwhile or has overtaken a first load, or if rows were erased. Then nothing is committed. `wrap` makes
-    /// the command of the loads a part of another one.
+    /// load brought one of them meanwhile or has overtaken a first load, if rows were erased, or if the rows are history and the view has
+    /// become live. Then nothing is committed. `wrap` makes the command of the loads a part of another one.
     ///
     /// # Errors
     /// [`Refusal::PositionChanged`] if the rows must be dated again.
@@ -418,6 +420,11 @@ impl Loading<'_> {
         // From here on, other writers wait. The rows are only right if nothing that they were dated by has changed.
         let principal = &self.requester.principal;
         let dated = searches.first().map(|(search, _)| search.view.clone());
+        // In its turn, a push finds out that the view has become live.
+        let dated = dated.or_else(|| {
+            let live = commit.loads.iter().find(|load| load.rows.timing == Some(WriteTiming::Live))?;
+            self.replica.meta().catalog().view_by_id(live.rows.view).cloned().map(Arc::new)
+        });
         let turns = complete_loads(self.replica, principal, &mut commit.loads, dated.as_deref()).await?;
         for (search, segments) in searches {
             search.check(self.replica, segments).await?;
@@ -444,7 +451,9 @@ impl Loading<'_> {
         }
         turns.check(self.replica)?;
         match prepared.commit(self.replica, position, wrap).await {
-            Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased)) => Ok(None),
+            Err(Error::Refused(Refusal::FileAlreadyLoaded | Refusal::RowsErased | Refusal::BecameLive)) => {
+                Ok(None)
+            }
             answered => answered.map(Some),
         }
     }
@@ -458,19 +467,21 @@ impl Loading<'_> {
             first.load_name = source.load_name;
         }
         files.extend(compared.iter().map(ComparedFile::staged));
-        let restates = self.route == LoadRoute::Request(Some(Past::Restate));
+        let restates = matches!(self.route, LoadRoute::Request { past: Some(Past::Restate), .. });
         StagedLoad { rows: sorted, kind, files, again, run: self.run, restates }
     }
 
-    /// Writes the rows of all files to segments of the view, of its copies and of its held rows.
+    /// Writes the rows of all files to segments of the view, of its copies and of its held rows. Also returns the times that the rows
+    /// state.
     async fn write_segments(
         &self,
         receiver: &Receiver,
         sources: &Sources,
         read: &[&Source],
         stopped: Option<&Stopped>,
+        timing: WriteTiming,
         (sending, edits): (Option<Sending>, Arc<Edits>),
-    ) -> Result<Segments> {
+    ) -> Result<(Segments, LoadedTimes)> {
         let Receiver { view, earlier, second_keys } = receiver.clone();
         let identities: Vec<Hash> = read.iter().map(|source| source.identity).collect();
         let erased_keys = self.erased.at_any_time(view.is_timeless());
@@ -488,6 +499,8 @@ impl Loading<'_> {
             earlier.is_none().then(|| SteppedWindows::over(self.replica.meta().catalog(), &view)).flatten();
         let replica = self.replica.clone();
         let replaced = self.replaced_commits(&view);
+        let mut times =
+            LoadedTimes::new(replica.commands.now(), self.is_asked_about_late_rows(&view, timing));
         let (sources, files) = (sources.clone(), read.iter().copied().cloned().collect::<Vec<_>>());
         let writing = tokio::task::spawn_blocking(move || {
             let intake = sources
@@ -501,7 +514,7 @@ impl Loading<'_> {
             let policy = LoadPolicy {
                 erased: ErasedRows::LeaveOut(&erased_keys),
                 rules: RuleCheck::OfFiles(screen),
-                timing: WriteTiming::Kept,
+                timing,
                 dating: Dating::Edited { edits: &edits, sending, replaced },
             };
             let files = Files {
@@ -512,10 +525,10 @@ impl Loading<'_> {
                 progress: &progress,
                 cancellation: &cancellation,
             };
-            let (own, held, rows) = files.write(LoadWriter::new(&replica, &view, policy))?;
-            Ok::<_, Error>(Segments { own, held, is_first, rows, overtaking: BTreeSet::new() })
+            let (own, held, rows) = files.write(LoadWriter::new(&replica, &view, policy), &mut times)?;
+            Ok::<_, Error>((Segments { own, held, is_first, rows, overtaking: BTreeSet::new() }, times))
         });
-        let mut segments = writing.await??;
+        let (mut segments, times) = writing.await??;
         if let Some(time) = event_time {
             let notice = self.check_default_event_time(&receiver.view, time, read, &segments).await?;
             segments.rows.notices.extend(notice.filter(|_| receiver.earlier.is_none()));
@@ -524,7 +537,7 @@ impl Loading<'_> {
             let backdated = self.notice_of_earlier_times(&receiver.view, event_time, read, &segments);
             segments.rows.notices.extend(backdated);
         }
-        Ok(segments)
+        Ok((segments, times))
     }
 }
 

@@ -15,9 +15,14 @@ use crate::{Error, Result};
 /// `requested` is what the push itself says.
 pub(super) fn sender_of_push(meta: &Meta, view: &ViewDefinition, requested: Option<Past>) -> Sender {
     match requested.or_else(|| meta.catalog().past_of(view)) {
-        Some(Past::Restate) if view.known_after().is_none() => Sender::Repair,
+        Some(Past::Restate) if can_push_restate(view) => Sender::Repair,
         _ => Sender::Writer,
     }
+}
+
+/// Before the eighth revision, readers hide a pushed correction that has the time of the delay until its commit.
+fn can_push_restate(view: &ViewDefinition) -> bool {
+    view.can_be_live() || view.known_after().is_none()
 }
 
 /// `requested` is what the load itself says. The replacement of a load is always a repair.
@@ -27,16 +32,18 @@ pub(super) fn sender_of_load(
     requested: Option<Past>,
     replaces: bool,
 ) -> Sender {
-    match requested.or_else(|| meta.catalog().past_of(view)) {
-        Some(Past::Keep) if !replaces => Sender::Writer,
-        _ => Sender::Repair,
+    // A history of an earlier revision is written as it began, until it is upgraded.
+    let default = if view.can_be_live() { Past::Keep } else { Past::Restate };
+    match requested.or_else(|| meta.catalog().past_of(view)).unwrap_or(default) {
+        Past::Keep if !replaces => Sender::Writer,
+        Past::Keep | Past::Restate => Sender::Repair,
     }
 }
 
 /// # Errors
-/// The push cannot do what it asks for. Readers hide a pushed correction that has the time of the delay until its commit.
+/// The push cannot do what it asks for.
 pub(super) fn check_push(view: &ViewDefinition, requested: Option<Past>) -> Result<()> {
-    if requested == Some(Past::Restate) && view.known_after().is_some() {
+    if requested == Some(Past::Restate) && !can_push_restate(view) {
         return Err(Error::Invalid(format!(
             "a push cannot restate the past of `{}`, because that view has a delay; load the rows with `ingest`, or state their `known_at`",
             view.name
@@ -85,8 +92,8 @@ pub(super) fn notices_of_edits(
 ) -> Vec<Notice> {
     let notice =
         |code, rows: u64, message: &str| (rows > 0).then(|| Notice::new(code, message).with_rows(rows));
-    // With a delay, that is the ordinary way to push a correction, and there is no other choice.
-    let has_choice = !(is_push && view.known_after().is_some());
+    // With a delay, that is the ordinary way to push a correction.
+    let is_ordinary = is_push && view.known_after().is_some();
     let dated = notice(
         NoticeCode::CountsFromNow,
         edits.dated,
@@ -105,6 +112,6 @@ pub(super) fn notices_of_edits(
         "left out, because a version with a later created time replaces them before they count; to correct that version, state its \
          created time or a later one",
     );
-    let of_past = dated.into_iter().chain(restated).filter(|_| requested.is_none() && has_choice);
+    let of_past = dated.into_iter().chain(restated).filter(|_| requested.is_none() && !is_ordinary);
     of_past.chain(left_out).chain(notice_of_outranked(view, edits.outranked).filter(|_| !is_push)).collect()
 }

@@ -16,21 +16,25 @@ use futures::{FutureExt, future::Either};
 use lineate_bulk::{Screen, Screened};
 use lineate_intake::{Intake, Reading};
 use lineate_replica::{
-    ErasedEntities, MemoryLimit, Replica, RequestMemory, event_turns::CommitLock, rules::Breaches,
+    ErasedEntities, MemoryLimit, Replica, RequestMemory,
+    event_turns::CommitLock,
+    rules::Breaches,
+    timing::{TimingRule, latest_event, stated_timing, timed_rows},
 };
 use lineate_segment::{
     ipc::encode_rows,
     row_bytes::least_row_bytes,
     run::{PreparedRows, batch_bytes},
     schema::{CanonicalRows, ViewSchema},
+    versions::has_late_changes,
 };
 use lineate_state::{
     PreparedPart, PreparedStep, PreparedWrite, codec,
-    command::{Command, Reply, Request, SourceStep, Write},
+    command::{Command, Reply, Request, SourceStep, Write, WriteTiming},
 };
 use lineate_types::{
-    FileOptions, HistoryId, Notice, Past, Principal, SessionPosition, TimestampUs, ViewDefinition, ViewId,
-    limits,
+    CountsFrom, FileOptions, HistoryId, Notice, Past, Principal, Revision, SessionPosition, TimestampUs,
+    ViewDefinition, ViewId, limits,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -98,6 +102,8 @@ pub struct Pusher {
     breaches: Arc<Mutex<Breaches>>,
     /// See [`Self::with_past`].
     past: Option<Past>,
+    /// See [`Self::with_counts_from`].
+    counts_from: Option<CountsFrom>,
 }
 
 /// A view version that gets the rows.
@@ -161,7 +167,7 @@ impl Pusher {
         let mut targets = Vec::with_capacity(receivers.len());
         for receiver in receivers {
             let mut target = Target::of(&replica, receiver, reading, &options);
-            if target.view.known_after().is_some() && target.dater(&replica).is_some() {
+            if has_late_changes(&target.view, Revision::LATEST) && target.dater(&replica).is_some() {
                 target.intake = target.intake.noting_stated_delays();
             }
             targets.push(target);
@@ -177,6 +183,7 @@ impl Pusher {
             received: None,
             breaches: Arc::default(),
             past: None,
+            counts_from: None,
         }
     }
 
@@ -184,6 +191,12 @@ impl Pusher {
     #[must_use]
     pub fn with_past(self, past: Option<Past>) -> Self {
         Self { past, ..self }
+    }
+
+    /// Says from when the rows count. `None` leaves that to the view.
+    #[must_use]
+    pub fn with_counts_from(self, counts_from: Option<CountsFrom>) -> Self {
+        Self { counts_from, ..self }
     }
 
     /// Says how values that are text are read, and whether features that rows lack are null. The options of the view count for what is
@@ -214,6 +227,17 @@ impl Pusher {
         self.targets.first().map(|target| target.view.file_options(requested)).unwrap_or_default()
     }
 
+    /// Begins a batch that is prepared now.
+    fn batch(&self, first_row: u64) -> Batch {
+        let rule = self.view().map(|view| TimingRule::of(&self.replica, view, self.counts_from));
+        Batch {
+            first_row,
+            breaches: self.breaches.clone(),
+            rule: rule.unwrap_or(TimingRule::Always(WriteTiming::Kept)),
+            now: self.replica.commands.now(),
+        }
+    }
+
     /// Validates and encodes rows. `first_row` is the number of rows that the caller sent before these. It is only used
     /// in error messages.
     ///
@@ -237,7 +261,7 @@ impl Pusher {
             self.targets.iter().map(|target| erased.of_view(&self.replica, &target.view)).collect();
         let targets = self.targets.clone();
         let first = targets.first().map(|target| Screen::of(&self.replica, &target.view, &erased));
-        let (screen, breaches) = (first.transpose()?.unwrap_or_default(), self.breaches.clone());
+        let (screen, batch) = (first.transpose()?.unwrap_or_default(), self.batch(first_row));
         // Boxed, so that the futures of other pushes stay small.
         let edited = match self.view().is_some_and(ViewDefinition::is_timeless) {
             true => Box::pin(self.edited_rows(&rows, first_row, received)).await?,
@@ -249,8 +273,7 @@ impl Pusher {
                 let rows = canonical(&intake.clone().written_at(received), rows.clone(), first_row)?;
                 edited.date(rows.into_batch(), intake, received)
             };
-            let (prepared, mut notices) =
-                Batch { first_row, breaches }.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
+            let (prepared, mut notices) = batch.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             notices.extend(edited.notices);
             let (mut writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
             let command = match writes.pop() {
@@ -306,13 +329,19 @@ impl Pusher {
             targets.iter().map(|target| erased.of_view(replica, &target.view)).collect();
         let erased_in_rejected = erased.of_view(replica, &of_rejected);
         let bytes = rows.iter().chain([&rejected]).map(batch_bytes).sum();
+        let batch = Batch { breaches: Arc::default(), ..self.batch(0) };
         let prepare = move || {
-            let (batch, mut rows) = (Batch { first_row: 0, breaches: Arc::default() }, rows.into_iter());
+            let mut rows = rows.into_iter();
             let rows_of =
                 |_: &Intake| rows.next().ok_or_else(|| Error::Internal("a version has no rows".into()));
             let (mut prepared, notices) = batch.prepare(targets.iter().zip(&of_views), screen, rows_of)?;
             let schema = ViewSchema::of(&of_rejected);
-            prepared.push(part(of_rejected.id, erased_in_rejected.leave_out(rejected, &schema)?.0, &schema)?);
+            prepared.push(part(
+                of_rejected.id,
+                erased_in_rejected.leave_out(rejected, &schema)?.0,
+                &schema,
+                None,
+            )?);
             prepared.retain(|(_, part)| part.rows.rows() > 0);
             let (writes, parts): (Vec<Write>, Vec<PreparedPart>) = prepared.into_iter().unzip();
             let (erasures, command) =
@@ -439,7 +468,7 @@ impl Pusher {
         self.replica.commands.check_space()?;
         let (mut turns, mut dated) = (WriteTurns::begin(&self.replica), None);
         // A source dates its rows itself, since it knows when each was sent.
-        if step.is_none() && self.dates_rows() {
+        if step.is_none() && (self.dates_rows() || self.awaits_live_write(&write)) {
             // Boxed, so that the futures of other pushes stay small.
             dated = Some(Box::pin(self.date(&mut command, &mut write, &mut turns)).await?);
         }
@@ -533,13 +562,17 @@ struct Batch {
     first_row: u64,
     /// Those of the whole push.
     breaches: Arc<Mutex<Breaches>>,
+    /// That of the version that was asked for.
+    rule: TimingRule,
+    now: TimestampUs,
 }
 
 /// Rows as a part of a command, and ready to be applied.
 type Part = (Write, PreparedPart);
 
 impl Batch {
-    /// Returns the rows for each version and then the held ones, with the notices of the version that was asked for. Its rules decide for all.
+    /// Returns the rows for each version and then the held ones, with the notices of the version that was asked for. Its rules and its
+    /// event times decide for all.
     /// `rows_of` returns the canonical rows for one version after the other.
     fn prepare<'t>(
         &self,
@@ -548,11 +581,13 @@ impl Batch {
         mut rows_of: impl FnMut(&Intake) -> Result<RecordBatch>,
     ) -> Result<(Vec<Part>, Vec<Notice>)> {
         let (mut parts, mut of_held, mut notices) = (Vec::new(), None, Vec::new());
-        let mut stopped = BooleanBufferBuilder::new(0);
+        let (mut stopped, mut decided) = (BooleanBufferBuilder::new(0), None);
         for (target, erased) in targets {
             let intake = target.intake.anew();
             let rows =
                 rows_of(&intake).map_err(|error| EarlierVersion::explain(target.earlier.as_ref(), error))?;
+            let timing = *decided
+                .get_or_insert_with(|| self.rule.timing(|| latest_event(&rows, intake.schema(), self.now)));
             let Screened { kept, held, breaches } = screen.next(rows, &mut stopped)?;
             let (rows, left_out) = erased.leave_out(kept, intake.schema())?;
             if parts.is_empty() {
@@ -560,10 +595,11 @@ impl Batch {
                 notices.extend(erased.notice(&target.view, "", left_out));
                 notices.extend(self.judged(&screen, breaches)?);
                 let held = held.zip(screen.held.as_ref());
-                of_held =
-                    held.map(|(rows, to)| part(to.view.id, rows, &ViewSchema::of(&to.view))).transpose()?;
+                of_held = held
+                    .map(|(rows, to)| timed_part(&to.view, rows, &ViewSchema::of(&to.view), timing, self.now))
+                    .transpose()?;
             }
-            parts.push(part(target.view.id, rows, intake.schema())?);
+            parts.push(timed_part(&target.view, rows, intake.schema(), timing, self.now)?);
             screen = Screen::like((!stopped.is_empty()).then(|| stopped.finish_cloned()));
         }
         parts.extend(of_held);
@@ -581,10 +617,26 @@ impl Batch {
     }
 }
 
-pub(super) fn part(view: ViewId, rows: RecordBatch, schema: &ViewSchema) -> Result<Part> {
+/// The part with the rows of a caller or a source. Rules and erasures have judged the times that they state.
+fn timed_part(
+    view: &ViewDefinition,
+    rows: RecordBatch,
+    schema: &ViewSchema,
+    timing: WriteTiming,
+    now: TimestampUs,
+) -> Result<Part> {
+    part(view.id, timed_rows(view, rows, timing, now)?, schema, stated_timing(view, timing))
+}
+
+pub(super) fn part(
+    view: ViewId,
+    rows: RecordBatch,
+    schema: &ViewSchema,
+    timing: Option<WriteTiming>,
+) -> Result<Part> {
     let bytes = encode_rows(&rows)?;
-    let part = PreparedPart { view, bytes: bytes.len(), rows: PreparedRows::of(rows, schema)?, timing: None };
-    Ok((Write { view, rows: bytes.into(), timing: None }, part))
+    let part = PreparedPart { view, bytes: bytes.len(), rows: PreparedRows::of(rows, schema)?, timing };
+    Ok((Write { view, rows: bytes.into(), timing }, part))
 }
 
 /// Whether a view may write more rows, given the unsealed bytes of all views and its own. A few busy views do not block the others.

@@ -26,6 +26,8 @@ use super::{flight_data, named, sql};
 
 /// What comes before `keep` or `restate` in a path.
 const PAST: &str = "past=";
+/// What comes before `own_time` or `arrival` in a path.
+const COUNTS_FROM: &str = "counts_from=";
 
 /// The content of a stream.
 enum Put {
@@ -72,13 +74,18 @@ async fn open(app: &App, messages: Events<FlightData>) -> Result<(Put, Incoming)
     if descriptor.path == ["spine"] {
         return Ok((Put::Labels, incoming));
     }
-    let has_third_part = descriptor.path.len() == 3;
-    let option = descriptor.path.pop_if(|part| has_third_part && part.starts_with(PAST)).unwrap_or_default();
+    let (past, counts_from) =
+        (take_option(&mut descriptor.path, PAST), take_option(&mut descriptor.path, COUNTS_FROM));
     let view = named(&descriptor, "view")?;
     trace::about("view", view);
     let pusher = push::open(app, view, &api::Reading::default())?;
-    let past = option.strip_prefix(PAST).unwrap_or_default();
-    Ok((Put::Rows(push::with_past(app, pusher, past)?), incoming))
+    Ok((Put::Rows(push::with_dating(app, pusher, &past, &counts_from)?), incoming))
+}
+
+/// Removes an option from the parts after `[view, NAME]`, and returns its value. That is empty if the path lacks the option.
+fn take_option(path: &mut Vec<String>, prefix: &str) -> String {
+    let position = (2..path.len()).find(|position| path[*position].starts_with(prefix));
+    position.map(|position| path.remove(position).split_off(prefix.len())).unwrap_or_default()
 }
 
 /// Stores a stream of labels, and answers with its upload.

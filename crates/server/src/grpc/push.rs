@@ -51,7 +51,7 @@ async fn open(app: App, mut requests: Events<PushRequest>) -> Result<(Target, Ev
     let reading = Reading { columns: first.columns, is_strict: first.strict };
     let options = parse::file_options(first.file_options)?;
     let pusher = push::open(&app, &first.view, &reading)?.with_options(&options, first.allow_absent);
-    let pusher = push::with_past(&app, pusher, &first.past)?;
+    let pusher = push::with_dating(&app, pusher, &first.past, &first.counts_from)?;
     Ok((Target { app, pusher, session: first.session }, requests))
 }
 

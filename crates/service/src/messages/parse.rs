@@ -11,8 +11,8 @@ use lineate_proto::{
     v1::{self, RequestPosition},
 };
 use lineate_types::{
-    FileOptions, Fingerprint, Name, NodeRef, Past, PastTime, Principal, Requester, RunRef, SessionId,
-    SessionPosition, TimestampUs, limits,
+    CountsFrom, FileOptions, Fingerprint, Name, NodeRef, Past, PastTime, Principal, Requester, RunRef,
+    SessionId, SessionPosition, TimestampUs, limits,
 };
 
 use crate::{Error, Result};
@@ -167,6 +167,14 @@ pub fn file_options(message: Option<v1::FileOptions>) -> Result<FileOptions> {
 /// # Errors
 /// It is neither `keep` nor `restate`.
 pub fn past(text: &str) -> Result<Option<Past>> {
+    (!text.is_empty()).then(|| text.parse().map_err(Error::Invalid)).transpose()
+}
+
+/// Parses the `counts_from` of a push or a load, which is empty if the view decides.
+///
+/// # Errors
+/// It is neither `own_time` nor `arrival`.
+pub fn counts_from(text: &str) -> Result<Option<CountsFrom>> {
     (!text.is_empty()).then(|| text.parse().map_err(Error::Invalid)).transpose()
 }
 

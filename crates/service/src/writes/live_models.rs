@@ -6,11 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_ledger::record::Kind;
-use lineate_node::impact::{self, Impact, Origin};
+use lineate_node::{
+    api::LoadWithOptions,
+    impact::{self, Impact, Origin},
+};
 use lineate_proto::v1::LiveModel;
 use lineate_state::meta::{DatasetState, Meta, ModelState};
 use lineate_types::{
-    Action, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, VersionedName, ViewDefinition, phrase,
+    Action, CountsFrom, ErrorCode, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, Problem, VersionedName,
+    ViewDefinition, phrase,
 };
 use lineate_watch::models::{training_sets, views_of};
 
@@ -67,6 +71,38 @@ pub(super) async fn of_view(
     let app = app.clone();
     let found = blocking(move || Ok(find(&app, project.as_ref(), &view, written))).await;
     found.ok().flatten().unwrap_or_default()
+}
+
+/// The refusal of a request to replace all loads of a view, if a live model reads the view and nothing says `counts_from`.
+///
+/// Such a load starts the history afresh, which suits a notebook. But a nightly job that does so would give earlier labels the rows that
+/// their lookups lacked.
+pub(super) async fn question_about_new_history(app: &App, request: &LoadWithOptions) -> Option<Problem> {
+    let is_open = request.counts_from.is_none() && {
+        let meta = app.node().meta().read();
+        let catalog = meta.catalog();
+        let view = catalog.view(&catalog.project(request.project.as_ref()).ok()?, &request.view).ok()?;
+        view.can_be_live() && catalog.counts_from_of(view).is_none()
+    };
+    if !is_open {
+        return None;
+    }
+    let written = Written { own: true, held: false };
+    let readers = of_view(app, request.project.clone(), request.view.clone(), written).await;
+    let reader = match readers.models.first() {
+        Some(live) => format!("the live model {} reads", live.model),
+        None => readers.incomplete.map(|_| "a live model may read".to_owned())?,
+    };
+    let name = &request.view.name;
+    let why = phrase!(
+        "nothing was replaced, because {reader} `{name}`. If the rows are a new history that earlier labels are to find, add \
+         {own_time}. If no label from before now is to find them, add {arrival}. To keep what earlier labels get, load the rows \
+         without {replace}";
+        own_time = Action::counts_from(CountsFrom::OwnTime),
+        arrival = Action::counts_from(CountsFrom::Arrival),
+        replace = Action::option_replace()
+    );
+    Some(Problem::invalid(why).with_code(ErrorCode::NeedsCountsFrom))
 }
 
 fn find(app: &App, project: Option<&Name>, wanted: &VersionedName, written: Written) -> Option<Readers> {

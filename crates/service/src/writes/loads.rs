@@ -56,6 +56,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
         reason,
         once,
         past,
+        counts_from,
         unconfirmed,
         confirmation,
     } = request;
@@ -69,6 +70,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
     let request = request.with_options(parse::file_options(file_options)?).with_past(parse::past(&past)?);
+    let request = request.with_counts_from(parse::counts_from(&counts_from)?);
     let (request, named) = (request.once(once), view);
     let worker = app.clone();
     work::run_for(
@@ -79,12 +81,17 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             if replace == all_loads::ALL {
                 let all = all_loads::of_view(&worker, &named, reason).await?;
                 let of_these_loads = all_loads::confirmation(&all);
-                let may_withdraw =
+                let question = live_models::question_about_new_history(&worker, &request).await;
+                let is_confirmed =
                     !unconfirmed && (confirmation.is_empty() || confirmation == of_these_loads);
+                let may_withdraw = is_confirmed && question.is_none();
                 let writes = worker.node().writes();
                 let Some(report) =
                     writes.replace_all(requester, request, all.clone(), may_withdraw, progress).await?
                 else {
+                    if let Some(question) = question {
+                        return Err(question.into());
+                    }
                     let withdrawal = all_loads::planned(&worker, &all).await?;
                     return Ok(v1::LoadReport {
                         withdrawal,
@@ -156,6 +163,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
         reason: _,
         once,
         past,
+        counts_from,
         unconfirmed: _,
         confirmation: _,
     } = request;
@@ -167,6 +175,7 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
     let reading = Reading { columns, is_strict: strict };
     let request = LoadRequest { again, ..load_request(app, &view, &files, &run, reading)? };
     let request = request.with_options(parse::file_options(file_options)?).with_past(parse::past(&past)?);
+    let request = request.with_counts_from(parse::counts_from(&counts_from)?);
     let (request, named) = (request.once(name_of_load(once, again, &replace)?), view);
     let worker = app.clone();
     work::run_for(
@@ -178,10 +187,14 @@ pub fn plan(app: &App, request: IngestRequest) -> Result<Events<IngestPlanEvent>
                 true => None,
                 false => Some(all_loads::of_view(&worker, &named, String::new()).await?),
             };
+            let writes = worker.node().writes();
             let planned =
-                worker.node().writes().plan_load(worker.principal(), request, all.clone(), progress).await?;
+                writes.plan_load(worker.principal(), request.clone(), all.clone(), progress).await?;
             let withdrawal = match all.filter(|_| planned.iter().any(|version| version.withdraws)) {
-                Some(all) => all_loads::planned(&worker, &all).await?,
+                Some(all) => match live_models::question_about_new_history(&worker, &request).await {
+                    Some(question) => return Err(question.into()),
+                    None => all_loads::planned(&worker, &all).await?,
+                },
                 None => None,
             };
             let noticed = planned.first().map(|planned| planned.notices.clone()).unwrap_or_default();

@@ -61,16 +61,16 @@ pub fn open_view(
     Ok(app.node().writes().pusher_named(app.principal(), project.as_ref(), view, reading)?)
 }
 
-/// Gives a push the `past` of its request, which is empty if the view decides.
+/// Gives a push the `past` and the `counts_from` of its request. Each is empty if the view decides.
 ///
 /// # Errors
-/// It is neither `keep` nor `restate`, or the view cannot keep the past.
-pub fn with_past(app: &App, pusher: Pusher, past: &str) -> Result<Pusher> {
-    let past = parse::past(past)?;
-    if let Some((view, past)) = pusher.view().zip(past) {
-        app.node().writes().check_past(view, past)?;
+/// One is invalid, or the view cannot do what it says.
+pub fn with_dating(app: &App, pusher: Pusher, past: &str, counts_from: &str) -> Result<Pusher> {
+    let (past, counts_from) = (parse::past(past)?, parse::counts_from(counts_from)?);
+    if let Some(view) = pusher.view() {
+        app.node().writes().check_dating(view, past, counts_from)?;
     }
-    Ok(pusher.with_past(past))
+    Ok(pusher.with_past(past).with_counts_from(counts_from))
 }
 
 /// Writes batches in order, and acknowledges them in the same order. Ends with the first batch that is rejected. Each future decodes one

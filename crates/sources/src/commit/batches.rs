@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use lineate_node::{Result, api::Messages, sources::findings::LastingDoubt};
-use lineate_segment::run::batch_bytes;
+use lineate_replica::timing::{TimingRule, latest_event, timed_rows};
+use lineate_segment::{run::batch_bytes, schema::ViewSchema};
 use lineate_state::command::SourceStep;
 use lineate_types::TimestampUs;
 use tokio::time::{Instant, sleep};
@@ -89,6 +90,7 @@ impl SourceWriter<'_> {
             doubts.insert(LastingDoubt::SecondRow);
         }
         let ended = self.screen_messages(batch).await?;
+        self.time_messages(batch)?;
         // The messages of a retry were read long ago, and must not pass those that have followed them.
         let read_until = if is_retry { TimestampUs::MIN } else { self.read_until() };
         self.date_messages(batch, read_until).await?;
@@ -97,6 +99,17 @@ impl SourceWriter<'_> {
         self.skip_needless_deletions(batch, ended).await?;
         doubts.extend(of_changes);
         Ok(doubts)
+    }
+
+    /// Empties the created times of a live batch, so that it is dated as it will be stored. Its write decides again, and states the timing.
+    fn time_messages(&self, batch: &mut Converted) -> Result<()> {
+        let (newest, now) = (&self.targets.newest, self.node.time().now());
+        let timing = TimingRule::of(self.node.replica(), newest, None)
+            .timing(|| latest_event(batch.rows.first()?, &ViewSchema::of(newest), now));
+        for (view, rows) in self.views().zip(&mut batch.rows) {
+            *rows = timed_rows(view, rows.clone(), timing, now)?;
+        }
+        Ok(())
     }
 
     fn is_sealing_behind(&self) -> bool {

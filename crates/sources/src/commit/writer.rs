@@ -184,6 +184,23 @@ impl<'a> SourceWriter<'a> {
         Ok(())
     }
 
+    /// Stores that the source has caught up, if that is the first time. Only then can its view become live, and a server that starts anew
+    /// must know it. Later times are stored with the next rows, so an idle source writes nothing.
+    ///
+    /// # Errors
+    /// Those of [`Self::step`].
+    pub(crate) async fn note_caught_up(&mut self, complete_until: Option<TimestampUs>) -> Result<()> {
+        if complete_until.is_none()
+            || self.stored.complete_until.is_some()
+            || !self.targets.newest.can_be_live()
+        {
+            return Ok(());
+        }
+        self.step(SourceStep { complete_until, ..SourceStep::default() }).await?;
+        self.stored.complete_until = complete_until;
+        Ok(())
+    }
+
     /// Loads files, and commits what became of others, with a step.
     ///
     /// # Errors

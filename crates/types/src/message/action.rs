@@ -70,6 +70,7 @@ actions! {
         apply_confirmed() => "lineate apply --yes";
         apply_upgrade() => "lineate apply --upgrade";
         option_upgrade() => "--upgrade";
+        option_empty() => "--empty";
         define(field, value) => "<field>: <value>";
         count_where(condition) => "count: \"*\", where: <condition>";
         rename_view() => "as";
@@ -89,6 +90,7 @@ actions! {
         option_again() => "--again";
         option_allow_absent() => "--allow-absent";
         keep_past() => "past: keep";
+        counts_from(time) => "--counts-from <time>";
         command_fill() => "lineate fill";
         fill(view) => "lineate fill <view>";
         fill_from(view, source) => "lineate fill <view> --from <source>";

@@ -9,8 +9,8 @@ use lineate_state::{
     command::{Command, Reply},
 };
 use lineate_types::{
-    Action, Fingerprint, Hash, Name, Notice, NoticeCode, Past, Principal, Problem, Requester, SessionId,
-    VersionedName, ViewDefinition, phrase,
+    Action, CountsFrom, Fingerprint, Hash, Name, Notice, NoticeCode, Past, Principal, Problem, Requester,
+    SessionId, VersionedName, ViewDefinition, phrase,
 };
 
 use crate::{
@@ -80,9 +80,23 @@ impl<'a> WritesHandle<'a> {
     /// Checks that a push or a load into a view can do what its request says about earlier labels.
     ///
     /// # Errors
-    /// The view cannot keep the past.
-    pub fn check_past(self, view: &ViewDefinition, past: Past) -> Result<()> {
-        if past == Past::Keep && view.created_time.is_none() {
+    /// The view cannot keep the past, or cannot be live.
+    pub fn check_dating(
+        self,
+        view: &ViewDefinition,
+        past: Option<Past>,
+        counts_from: Option<CountsFrom>,
+    ) -> Result<()> {
+        if counts_from == Some(CountsFrom::Arrival) && !view.can_be_live() {
+            let cure = if view.is_timeless() || view.revision.counts_live_rows_from_arrival() {
+                phrase!("leave out `counts_from`")
+            } else {
+                phrase!("run {upgrade} first"; upgrade = Action::apply_upgrade())
+            };
+            let why = phrase!("nothing was written: {view} cannot let rows count from their arrival; {cure}"; cure = cure);
+            return Err(Problem::invalid(why).into());
+        }
+        if past == Some(Past::Keep) && view.created_time.is_none() {
             return Err(Problem::invalid(phrase!(
                 "nothing was written: {view} cannot keep the past, since it has no created time that could say from when a \
                  correction counts; give the view one, such as {created}, or leave out `past`";
@@ -92,12 +106,14 @@ impl<'a> WritesHandle<'a> {
         Ok(())
     }
 
-    /// Like [`Self::check_past`], for the request of a load.
-    fn check_past_of_load(self, request: &LoadWithOptions) -> Result<()> {
-        let Some(past) = request.past else { return Ok(()) };
+    /// Like [`Self::check_dating`], for the request of a load.
+    fn check_dating_of_load(self, request: &LoadWithOptions) -> Result<()> {
+        if request.past.is_none() && request.counts_from.is_none() {
+            return Ok(());
+        }
         let receivers = write::receivers(&self.node.inner.replica, request.project.as_ref(), &request.view)?;
         match receivers.first() {
-            Some(named) => self.check_past(&named.view, past),
+            Some(named) => self.check_dating(&named.view, request.past, request.counts_from),
             None => Ok(()),
         }
     }
@@ -130,7 +146,7 @@ impl<'a> WritesHandle<'a> {
         progress: OnProgress,
     ) -> Result<LoadReport> {
         let request = request.into();
-        self.check_past_of_load(&request)?;
+        self.check_dating_of_load(&request)?;
         let project = self.node.meta().read().catalog().project(request.project.as_ref()).ok();
         let progress =
             self.node.tasks().list_work("load", project, request.view.to_string()).following(progress);
@@ -164,6 +180,7 @@ impl<'a> WritesHandle<'a> {
         may_withdraw: bool,
         progress: OnProgress,
     ) -> Result<Option<LoadReport>> {
+        self.check_dating_of_load(&request)?;
         let (node, progress) = (self.node.clone(), self.listed("load", &request, progress));
         let load = |cancellation: Cancellation| async move {
             let Inner { replica, uploads, notices, .. } = node.inner.as_ref();
@@ -208,7 +225,7 @@ impl<'a> WritesHandle<'a> {
         progress: OnProgress,
     ) -> Result<Vec<PlannedLoad>> {
         let replaced = all.map(Replaced::All);
-        self.check_past_of_load(&request)?;
+        self.check_dating_of_load(&request)?;
         let progress = self.listed("plan", &request, progress);
         let (node, requester) = (self.node.clone(), Requester::from(principal));
         let plan = |cancellation: Cancellation| async move {

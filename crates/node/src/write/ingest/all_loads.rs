@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use lineate_bulk::WrittenRows;
 use lineate_ledger::{Record, document::ContentHashes};
-use lineate_replica::{Cancellation, Replica, blobs::OpenedText};
+use lineate_replica::{Cancellation, Replica, blobs::OpenedText, timing::has_live_write};
 use lineate_state::{
     LoadId, Refusal,
-    command::{Advance, Command, ViewPosition},
+    command::{Advance, Command, ViewPosition, WriteTiming},
     meta::{LoadState, Meta},
 };
 use lineate_types::{Hash, HistoryId, Requester, TimestampUs, ViewDefinition};
@@ -76,7 +76,7 @@ pub(crate) async fn replace_all(
         requester,
         request,
         replaced: Some(&replaced),
-        route: LoadRoute::Request(request.past),
+        route: LoadRoute::of(request),
         run,
         erased: replica.erased_keys().await?,
         progress,
@@ -157,12 +157,17 @@ pub(super) fn check_has_rows(view: &ViewDefinition, rows_of_files: &[u64]) -> Re
 pub(super) struct NewRows {
     logical: Hash,
     earliest_event: TimestampUs,
+    is_afresh: bool,
 }
 
 impl NewRows {
     pub(super) fn of(written: &WrittenRows) -> Self {
         let earliest = written.segments.iter().map(|segment| segment.event_times.min).min();
-        Self { logical: written.logical, earliest_event: earliest.unwrap_or(TimestampUs::MAX) }
+        Self {
+            logical: written.logical,
+            earliest_event: earliest.unwrap_or(TimestampUs::MAX),
+            is_afresh: written.timing == Some(WriteTiming::Afresh),
+        }
     }
 }
 
@@ -206,6 +211,8 @@ pub(super) async fn compare(
         let has = |load, new| has_rows(&replica, load, new);
         Ok(match (own_loads.as_slice(), held_loads.as_slice(), held) {
             ([], [], _) => StoredLoads::Empty,
+            // Its live loads were withdrawn. Only a new load begins its history afresh.
+            _ if own.is_afresh && has_live_write(&replica, &view) => StoredLoads::Different,
             ([only], [], None) if has(only, own)? => StoredLoads::Equal(only.id),
             ([only], [only_held], Some(held)) if has(only, own)? && has(only_held, held)? => {
                 StoredLoads::Equal(only.id)

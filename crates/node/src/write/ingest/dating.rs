@@ -8,21 +8,26 @@ use lineate_replica::{
 };
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::{LoadId, Refusal, meta::Meta};
-use lineate_types::{Action, Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition, phrase};
+use lineate_types::{
+    Action, CountsFrom, Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition, phrase,
+};
 use tokio::task::spawn_blocking;
 
 use super::{Loading, Receiver, Segments, Source, Sources, Stopped};
 use crate::{
     Error, Result,
-    api::Progress,
+    api::{LoadWithOptions, Progress},
     write::past::{notices_of_edits, sender_of_load},
 };
 
 /// Where the rows of a load come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LoadRoute {
-    /// A caller, with what its request says about the past.
-    Request(Option<Past>),
+    /// A caller, with what its request says about earlier labels.
+    Request {
+        past: Option<Past>,
+        counts_from: Option<CountsFrom>,
+    },
     WatchedFiles,
     /// The new rows of a table.
     Table,
@@ -30,6 +35,20 @@ pub(super) enum LoadRoute {
     Comparison,
     /// The view itself.
     Copies,
+}
+
+impl LoadRoute {
+    pub(super) fn of(request: &LoadWithOptions) -> Self {
+        Self::Request { past: request.past, counts_from: request.counts_from }
+    }
+
+    /// What the request says, if there is one.
+    pub(super) fn counts_from(self) -> Option<CountsFrom> {
+        match self {
+            Self::Request { counts_from, .. } => counts_from,
+            Self::WatchedFiles | Self::Table | Self::Comparison | Self::Copies => None,
+        }
+    }
 }
 
 /// What a view had when the search for the versions of loaded rows began.
@@ -90,8 +109,21 @@ impl Loading<'_> {
     ) -> Result<Segments> {
         let view = &receiver.view;
         let sending = || sender.map(|sender| (self.replica.commands.now(), sender));
-        let undated = (sending(), Arc::default());
-        let mut segments = self.write_segments(receiver, sources, read, stopped.as_ref(), undated).await?;
+        let undated = || (sending(), Arc::default());
+
+        // Only the rows tell whether a load makes its view live. So that one load is read once more.
+        let rule = self.timing_rule(view);
+        let assumed = rule.timing(|| None);
+        let (mut segments, mut times) =
+            self.write_segments(receiver, sources, read, stopped.as_ref(), assumed, undated()).await?;
+        let timing = rule.timing(|| times.latest_event);
+        if timing != assumed {
+            tracing::debug!(view = %view, "a load makes its view live");
+            drop(segments);
+            (segments, times) =
+                self.write_segments(receiver, sources, read, stopped.as_ref(), timing, undated()).await?;
+        }
+        self.check_late_rows(view, times).await?;
 
         // A repair must succeed even if stored rows cannot be read, since it may be their repair.
         let mut notices = Vec::new();
@@ -106,8 +138,8 @@ impl Loading<'_> {
             edits => edits?,
         };
         let requested = match self.route {
-            LoadRoute::Request(_) if self.replaced.is_some() || is_for_features => Some(Past::Restate),
-            LoadRoute::Request(requested) => requested,
+            LoadRoute::Request { .. } if self.replaced.is_some() || is_for_features => Some(Past::Restate),
+            LoadRoute::Request { past, .. } => past,
             // A source has no choice, but says what it restates during an upgrade.
             _ => (sender != Some(Sender::Repair)).then_some(Past::Keep),
         };
@@ -120,7 +152,8 @@ impl Loading<'_> {
             // The disk need not have room for the rows twice.
             drop(segments);
             let dated = (compared, Arc::new(edits));
-            segments = self.write_segments(receiver, sources, read, stopped.as_ref(), dated).await?;
+            (segments, _) =
+                self.write_segments(receiver, sources, read, stopped.as_ref(), timing, dated).await?;
             if segments.rows.stopped != stopped_before {
                 let why = format!(
                     "nothing was loaded, because the rules of {view} changed meanwhile; load the files again"
@@ -146,9 +179,11 @@ impl Loading<'_> {
     ) -> Option<Sender> {
         let meta = self.replica.meta();
         match self.route {
-            LoadRoute::Request(None) if self.is_for_features(read, known) => Some(Sender::Repair),
-            LoadRoute::Request(requested) => {
-                match sender_of_load(&meta, view, requested, self.replaced.is_some()) {
+            LoadRoute::Request { past: None, .. } if self.is_for_features(read, known) => {
+                Some(Sender::Repair)
+            }
+            LoadRoute::Request { past, .. } => {
+                match sender_of_load(&meta, view, past, self.replaced.is_some()) {
                     Sender::Writer if read.len() > 1 => Some(Sender::SeveralFiles),
                     sender => Some(sender),
                 }

@@ -10,6 +10,7 @@ use lineate_types::{Action, EventIdentity, Notice, NoticeCode, ViewDefinition, p
 
 use super::{
     sources::Source,
+    timing::LoadedTimes,
     totals::{RoundTimes, SteppedWindows},
 };
 use crate::{
@@ -47,10 +48,12 @@ pub(super) struct LoadedRows {
 }
 
 impl Files<'_> {
-    /// Writes the rows of all files. Returns those of the view, the held ones, and what became of each file. Blocks.
+    /// Writes the rows of all files. Returns those of the view, the held ones, and what became of each file. Shows the rows to
+    /// `times`. Blocks.
     pub(super) fn write(
         &self,
         writer: LoadWriter<'_>,
+        times: &mut LoadedTimes,
     ) -> Result<(WrittenRows, Option<WrittenRows>, LoadedRows)> {
         let view = self.view;
         let event_ids = id_fields(view).unwrap_or_default();
@@ -61,7 +64,7 @@ impl Files<'_> {
                 if has_event_ids {
                     sink.writer.set_event_ids(event_ids);
                 }
-                self.read(sink, &mut round_times)
+                self.read(sink, &mut round_times, times)
             },
             report_segments(self.progress, self.cancellation),
         )?;
@@ -77,7 +80,12 @@ impl Files<'_> {
     }
 
     /// Reads all files. One thread decodes their batches, a second one prepares them, and this one writes them.
-    fn read(&self, sink: &mut LoadSink<'_>, round_times: &mut RoundTimes) -> Result<LoadedRows> {
+    fn read(
+        &self,
+        sink: &mut LoadSink<'_>,
+        round_times: &mut RoundTimes,
+        times: &mut LoadedTimes,
+    ) -> Result<LoadedRows> {
         let Self { intake, steps, files, progress, cancellation, .. } = *self;
         let LoadSink { preparer, writer } = sink;
         let schema = intake.schema();
@@ -88,6 +96,7 @@ impl Files<'_> {
         let has_steps = steps.is_some();
         let prepare = |rows: RecordBatch| -> Result<_> {
             let (batch, outcome) = preparer.prepare(rows)?;
+            times.see(schema, &outcome.judged)?;
             if has_steps {
                 round_times.see(schema, &outcome.kept);
             }

@@ -238,7 +238,7 @@ impl SourceLoad {
             replica.commands.propose(&system(), None, step.command(view.id, None)).await?;
         } else {
             let committed = loading.commit(written, None, |loads| step.command(view.id, Some(loads))).await?;
-            // Another load has brought one of the files, or rows were erased.
+            // Another load has brought one of the files, rows were erased, or the view has become live.
             committed.ok_or(Refusal::PositionChanged)?;
         }
         Ok((count, noticed))

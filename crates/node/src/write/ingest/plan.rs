@@ -46,7 +46,7 @@ pub(crate) async fn plan(
         requester,
         request,
         replaced,
-        route: LoadRoute::Request(request.past),
+        route: LoadRoute::of(request),
         run,
         erased,
         progress,

@@ -295,7 +295,7 @@ fn add_parts(
     let view = copy.definition.id;
     let mut added = Vec::with_capacity(batches.len());
     for rows in batches {
-        let (encoded, prepared) = part(view, rows, &copy.schema)?;
+        let (encoded, prepared) = part(view, rows, &copy.schema, None)?;
         added.push(encoded);
         write.parts.push(prepared);
     }

@@ -5,14 +5,15 @@ use bytes::Bytes;
 use lineate_replica::{
     Replica,
     queued_events::QueuedPush,
-    read::dating::{Dater, Edits, KeyTest},
+    read::dating::{BatchEvents, Dater, Edits, KeyTest},
+    timing::has_live_write,
 };
 use lineate_segment::schema::ViewSchema;
-use lineate_state::PreparedWrite;
+use lineate_state::{PreparedWrite, command::WriteTiming};
 use lineate_types::{Notice, NoticeCode, TimestampUs, ViewDefinition, ViewId, limits};
 use tokio::time::{Duration, sleep};
 
-use super::{Part, Pusher, Target, part};
+use super::{Part, Pusher, Target, part, timed_part};
 use crate::{
     Error, Result,
     write::{
@@ -59,6 +60,19 @@ impl Pusher {
         self.targets.iter().any(|target| target.dater(&self.replica).is_some())
     }
 
+    /// Whether a write is history or the first live one. Such writes take turns, so that each knows whether the view is live.
+    pub(super) fn awaits_live_write(&self, write: &PreparedWrite) -> bool {
+        has_timing(write, WriteTiming::History) || self.makes_live(write)
+    }
+
+    fn makes_live(&self, write: &PreparedWrite) -> bool {
+        has_timing(write, WriteTiming::Live) && !self.has_live_write()
+    }
+
+    fn has_live_write(&self) -> bool {
+        self.view().is_some_and(|view| has_live_write(&self.replica, view))
+    }
+
     /// Takes the turn of the view, and dates the rows. Batches must come in the order in which they are queued.
     pub(super) async fn date(
         &self,
@@ -67,19 +81,20 @@ impl Pusher {
         turns: &mut WriteTurns,
     ) -> Result<DatedPush> {
         let (replica, newest) =
-            (&self.replica, self.targets.first().expect("invariant: a version dates the rows"));
-        let mut events = Vec::with_capacity(write.parts.len());
-        for prepared in &write.parts {
-            let dater = self.target_of(prepared.view).and_then(|target| target.dater(replica));
-            events.push(dater.map(|dater| dater.events_of(&prepared.rows)).transpose()?);
-        }
+            (&self.replica, self.targets.first().expect("invariant: a version dates or times the rows"));
+        let mut events = self.events_of(write)?;
 
-        // Held rows are few, so they are not listed, and stand for any event.
+        // Held rows are few, so they are not listed, and stand for any event. So does the first live write, which all later ones must know.
         let has_held_rows = write.parts.iter().any(|prepared| self.target_of(prepared.view).is_none());
         let hashes: Vec<u64> = events.iter().flatten().flat_map(|events| events.hashes()).collect();
-        let listed = (!has_held_rows).then_some(hashes.as_slice());
+        let listed = (!has_held_rows && !self.makes_live(write)).then_some(hashes.as_slice());
         let (turn, queued) = replica.take_dating_turn(&newest.view, &self.principal, listed).await?;
         turns.dating = Some(turn);
+        if has_timing(write, WriteTiming::History) && self.has_live_write() {
+            tracing::debug!(view = %newest.view, "a push is prepared again, since its view has become live");
+            self.prepare_as_live(command, write)?;
+            events = self.events_of(write)?;
+        }
 
         // Date each part that can have other versions. The version that was asked for has the notices.
         let mut dated =
@@ -99,12 +114,13 @@ impl Pusher {
             // The state refuses rows for a view that is gone.
             let Some(view) = replica.meta().catalog().view_by_id(prepared.view).cloned() else { continue };
             let (is_held, rows, passed) = (view.id != target.view.id, prepared.rows.clone(), passed.clone());
+            let timing = prepared.timing;
             let dating = dater.spawn(move |dater| {
                 let edits = match is_held {
                     true => dater.date_held((&view, rows.batch()), &passed, sending)?,
                     false => dater.date_prepared(&rows, |_| sending)?,
                 };
-                Ok((edited_part(&view, rows.batch(), &edits)?, edits))
+                Ok((edited_part(&view, rows.batch(), &edits, timing)?, edits))
             });
             let (edited, edits) = dating.await?;
             note_overtaking(replica, &self.principal, target.view.history, &edits.overtaking).await?;
@@ -120,13 +136,46 @@ impl Pusher {
         Ok(dated)
     }
 
+    /// The events of each part. `None` if the part is not dated by itself.
+    fn events_of(&self, write: &PreparedWrite) -> Result<Vec<Option<BatchEvents>>> {
+        let mut events = Vec::with_capacity(write.parts.len());
+        for prepared in &write.parts {
+            let dater = self.target_of(prepared.view).and_then(|target| target.dater(&self.replica));
+            events.push(dater.map(|dater| dater.events_of(&prepared.rows)).transpose()?);
+        }
+        Ok(events)
+    }
+
+    /// Turns a write of history into a live one. The state would refuse it, and with it the later batches of its session.
+    fn prepare_as_live(&self, command: &mut Bytes, write: &mut PreparedWrite) -> Result<()> {
+        let now = self.replica.commands.now();
+        for (position, prepared) in write.parts.iter_mut().enumerate() {
+            let view = self.replica.meta().catalog().view_by_id(prepared.view).cloned();
+            let Some(view) = view.filter(ViewDefinition::can_be_live) else { continue };
+            let rows = prepared.rows.batch().clone();
+            let (encoded, live) = timed_part(&view, rows, &ViewSchema::of(&view), WriteTiming::Live, now)?;
+            edit_writes(command, |writes| writes[position] = encoded)?;
+            *prepared = live;
+        }
+        Ok(())
+    }
+
     fn target_of(&self, view: ViewId) -> Option<&Target> {
         self.targets.iter().find(|target| target.view.id == view)
     }
 }
 
+fn has_timing(write: &PreparedWrite, timing: WriteTiming) -> bool {
+    write.parts.iter().any(|part| part.timing == Some(timing))
+}
+
 /// Returns a new part if some rows change.
-fn edited_part(view: &ViewDefinition, rows: &RecordBatch, edits: &Edits) -> Result<Option<Part>> {
+fn edited_part(
+    view: &ViewDefinition,
+    rows: &RecordBatch,
+    edits: &Edits,
+    timing: Option<WriteTiming>,
+) -> Result<Option<Part>> {
     if edits.is_empty() {
         return Ok(None);
     }
@@ -135,5 +184,5 @@ fn edited_part(view: &ViewDefinition, rows: &RecordBatch, edits: &Edits) -> Resu
     if dated.num_rows() > limits::BATCH_ROWS {
         return Err(Error::TooManyMoves);
     }
-    part(view.id, dated, &schema).map(Some)
+    part(view.id, dated, &schema, timing).map(Some)
 }

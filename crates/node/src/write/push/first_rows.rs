@@ -146,11 +146,11 @@ impl Pusher {
                 notices.push(notice(view, held, later.num_rows()));
                 held_rows.push(rules::hold_in(held, view, &later, LATER_ROW)?);
             }
-            parts.push(part(view.id, rules::without(rows, &is_later)?, &ViewSchema::of(view))?);
+            parts.push(part(view.id, rules::without(rows, &is_later)?, &ViewSchema::of(view), own.timing)?);
         }
         held_rows.extend(undivided.get(self.targets.len()).map(|of_rules| of_rules.rows.batch().clone()));
         let schema = ViewSchema::of(held);
-        parts.push(part(held.id, concat_batches(schema.arrow(), &held_rows)?, &schema)?);
+        parts.push(part(held.id, concat_batches(schema.arrow(), &held_rows)?, &schema, None)?);
         let (writes, parts): (Vec<Write>, Vec<PreparedPart>) = parts.into_iter().unzip();
         let (agent, position, erasures) = (*agent, *position, *erasures);
         let begun = Some(erasures).filter(|begun| *begun > 0);
