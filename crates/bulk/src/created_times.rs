@@ -2,12 +2,6 @@
 //!
 //! A row does not say whether its created time was stated or derived. One that fits the delay of its version counts as derived.
 
-use std::{iter, sync::Arc};
-
-use arrow::{
-    array::{ArrayRef, AsArray, TimestampMicrosecondArray},
-    datatypes::TimestampMicrosecondType,
-};
 use lineate_intake::{Calendar, CreatedTimeRule};
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
 use lineate_types::{TimestampUs, ViewDefinition};
@@ -54,17 +48,6 @@ impl CreatedTimes {
             !self.before.iter().any(|rule| rule.in_each_calendar(event_time).contains(time))
         };
         created_time.filter(is_stated).or_else(|| Some(now.created_time(event_time)))
-    }
-
-    /// Like [`Self::of_row`], for whole columns.
-    pub fn of_rows(&self, event_times: &ArrayRef, created_times: Option<&ArrayRef>) -> ArrayRef {
-        let events = event_times.as_primitive::<TimestampMicrosecondType>().iter();
-        let created = created_times.map(|created| created.as_primitive::<TimestampMicrosecondType>());
-        let created = created.into_iter().flatten().chain(iter::repeat(None));
-        let of_row = |(event, created): (Option<i64>, Option<i64>)| {
-            Some(self.of_row(TimestampUs(event?), created.map(TimestampUs))?.0)
-        };
-        Arc::new(events.zip(created).map(of_row).collect::<TimestampMicrosecondArray>().with_timezone("UTC"))
     }
 
     /// What a created time of the receiving version is compared by. Those that were derived in different calendars are equal.

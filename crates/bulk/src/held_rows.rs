@@ -371,6 +371,7 @@ impl HeldRows {
             };
             let created = self.created(history, &self.created_times, &rank);
             let implied_created = self.implied_created(created, rank);
+            let of_copy = history.created_time_of_copy(&self.created_times, &rank);
             rows.push(Row {
                 kind,
                 event,
@@ -378,10 +379,7 @@ impl HeldRows {
                 created,
                 implied_created,
                 pushed_at: self.pushed_at(history, &rank),
-                released_created: self
-                    .created_times
-                    .of_row(rank.event_time, rank.created_time)
-                    .or(implied_created),
+                released_created: of_copy.or(implied_created),
                 copied_up_to: into_view.filter(|it| matches!(it.origin, Origin::Copied)).map(|it| it.up_to),
                 fits_other_delay: created != self.created(history, &history.created_times, &rank),
                 is_ordered: rank.ordinal < ORDERED_ROWS && self.legacy.writes_markers_at(rank.commit_time),
@@ -432,7 +430,7 @@ impl HeldRows {
         if history.view.created_time.is_none() || self.to.created_time.is_none() {
             return Created::Undeclared;
         }
-        let of_copy = times.of_row(rank.event_time, rank.created_time);
+        let of_copy = history.created_time_of_copy(times, rank);
         times.comparable(rank.event_time, of_copy).map_or(Created::Null, Created::At)
     }
 

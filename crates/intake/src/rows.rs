@@ -1,6 +1,6 @@
 //! Converts the rows of a view version from foreign Arrow batches.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use arrow::{
     array::{
@@ -49,6 +49,9 @@ pub struct Intake {
     may_round: bool,
     /// How long after its event time a row is known that has no created time.
     known_after: Option<CreatedTimeRule>,
+    /// Whether the created time is copied from the stated one. Among `columns`, the two then have each other's places, so that all which
+    /// concerns the created time of the data applies to the column that the definition names.
+    copies_stated_time: bool,
     notes_stated_delays: bool,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
@@ -90,19 +93,28 @@ impl Intake {
         };
         let keys = view.keys.iter().map(|key| column(&key.name, key.key_type.data_type(), false));
         let event_time = column(&view.event_time, DataType::Timestamp, false);
-        let created_time = view.created_time.iter().map(|name| column(name, DataType::Timestamp, true));
+        let time = |name: &Name| column(name, DataType::Timestamp, true);
+        let mut created_times: Vec<Column> = view.times().skip(1).map(time).collect();
+        let has_source = view.created_time.as_ref().is_some_and(|name| view.source_of(name).is_some());
+        let copies_stated_time = has_source && view.stated_time().is_some();
+        if copies_stated_time && let [known, stated] = &mut created_times[..] {
+            // Only rows that come from a view have it, such as those of an export.
+            (known.source, known.is_derived) = (None, true);
+            mem::swap(known, stated);
+        }
         let features = view.features.iter().map(|feature| Column {
             first_name: (feature.column != feature.name).then(|| feature.column.to_string()),
             ..column(&feature.name, feature.data_type.clone(), true)
         });
         Self {
             schema: ViewSchema::of(view),
-            columns: keys.chain([event_time]).chain(created_time).chain(features).collect(),
+            columns: keys.chain([event_time]).chain(created_times).chain(features).collect(),
             owner: format!("view `{view}`").into(),
             reading: Arc::default(),
             naive_times_are_utc: view.naive_times_are_utc,
             may_round: true,
             known_after,
+            copies_stated_time,
             notes_stated_delays: false,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
@@ -449,6 +461,7 @@ impl Intake {
             });
         }
         self.complete_created_times(&mut columns);
+        self.copy_stated_times(&mut columns);
         let options = RecordBatchOptions::new().with_row_count(Some(length));
         let batch = RecordBatch::try_new_with_options(self.schema.arrow().clone(), columns, &options)?;
         self.check_key_lengths(&batch, rows)?;
@@ -540,6 +553,21 @@ impl Intake {
         if let Some(column) = columns.get_mut(position) {
             *column = Arc::new(completed.with_timezone("UTC"));
         }
+    }
+
+    /// Moves the stated times to their canonical place. A row counts from its stated time, unless it has a later created time of its own.
+    fn copy_stated_times(&self, columns: &mut [ArrayRef]) {
+        let Some(position) = self.schema.created_time().filter(|_| self.copies_stated_time) else { return };
+        let Some([known, stated]) = columns.get_mut(position..position + 2) else { return };
+        mem::swap(known, stated);
+        if known.null_count() == known.len() {
+            *known = stated.clone();
+            return;
+        }
+        let own = known.as_primitive::<TimestampMicrosecondType>().iter();
+        let both = own.zip(stated.as_primitive::<TimestampMicrosecondType>());
+        let later: TimestampMicrosecondArray = both.map(|(own, stated)| own.max(stated)).collect();
+        *known = Arc::new(later.with_timezone("UTC"));
     }
 
     fn check_key_lengths(&self, batch: &RecordBatch, rows: RowNumbers<'_>) -> Result<()> {

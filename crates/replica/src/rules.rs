@@ -179,9 +179,12 @@ impl RuleSource {
 /// The keys, times and features of a version, by their names in the newest one.
 fn named_columns(view: &ViewDefinition, newest: &ViewDefinition) -> Vec<(Name, DataType)> {
     let keys = view.keys.iter().map(|key| (key.name.clone(), key.key_type.data_type()));
-    let created = view.created_time.as_ref().map(|own| newest.created_time.as_ref().unwrap_or(own));
-    let times =
-        [&newest.event_time].into_iter().chain(created).map(|name| (name.clone(), DataType::Timestamp));
+    let (created, stated) = match view.stated_time() {
+        Some(own) => (view.created_time.as_ref(), Some(newest.stated_time().unwrap_or(own))),
+        None => (view.created_time.as_ref().map(|own| newest.written_created_time().unwrap_or(own)), None),
+    };
+    let times = [&newest.event_time].into_iter().chain(created).chain(stated);
+    let times = times.map(|name| (name.clone(), DataType::Timestamp));
     let features = view.features.iter().map(|feature| {
         let renamed = newest.features.iter().find(|other| other.column == feature.column);
         (renamed.unwrap_or(feature).name.clone(), feature.data_type.clone())
@@ -193,8 +196,9 @@ impl Holding {
     /// `None` if this version of the view with held rows lacks one of the columns.
     fn of(held: ViewDefinition, view: &ViewDefinition, columns: &[(Name, DataType)]) -> Option<Self> {
         let (schema, judged) = (ViewSchema::of(&held), ViewSchema::of(view));
-        let fixed =
-            (0..=judged.event_time()).map(Some).chain(schema.created_time().map(|_| judged.created_time()));
+        let created = schema.created_time().map(|_| judged.created_time());
+        let stated = schema.stated_time().map(|_| judged.stated_time().or(judged.created_time()));
+        let fixed = (0..=judged.event_time()).map(Some).chain(created).chain(stated);
         let features = held.features.iter().map(|feature| {
             columns
                 .iter()

@@ -3,7 +3,7 @@
 //! A definition of a view or service is immutable, and contains everything that can change an answer. Owners, tags and
 //! descriptions are stored separately (see the catalog). `lineate-server` parses the YAML form.
 
-use std::{collections::BTreeMap, fmt};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use minicbor::{Decode, Encode};
 
@@ -133,7 +133,7 @@ pub struct ViewDefinition {
     #[n(11)]
     pub features: Vec<Feature>,
     /// For some columns, the name that they have in the data; `None` if there is none. For the created time, it can also be what
-    /// [`Self::after`] returns.
+    /// [`Self::after`] returns. It also marks the [stated time](Self::stated_time).
     #[n(12)]
     pub sources: Option<BTreeMap<Name, String>>,
     /// How long rows are kept after their event time, at least the TTL; `None` means forever. That of the newest version applies
@@ -232,10 +232,56 @@ impl ViewDefinition {
     /// The stored name and the type of a key, a time or a feature.
     pub fn stored_column(&self, name: &str) -> Option<(&Name, DataType)> {
         let keys = self.keys.iter().map(|key| (&key.name, key.key_type.data_type()));
-        let times = [&self.event_time].into_iter().chain(&self.created_time);
-        let mut fixed = keys.chain(times.map(|time| (time, DataType::Timestamp)));
+        let mut fixed = keys.chain(self.times().map(|time| (time, DataType::Timestamp)));
         let feature = || self.feature(name).map(|(_, feature)| (&feature.column, feature.data_type.clone()));
         fixed.find(|(column, _)| column.as_str() == name).or_else(feature)
+    }
+
+    /// The columns of its times, in their stored order.
+    pub fn times(&self) -> impl Iterator<Item = &Name> {
+        [&self.event_time].into_iter().chain(&self.created_time).chain(self.stated_time())
+    }
+
+    /// Marks the stated time among the sources.
+    const STATED_TIME: &str = "lineate:stated_time";
+
+    /// The column that a view which [can be live](Self::can_be_live) names as its created time. It keeps what each row has stated, and
+    /// orders versions. Readers go by the created time beside it, which history copies from it, and which live rows leave empty.
+    pub fn stated_time(&self) -> Option<&Name> {
+        self.created_time.as_ref()?;
+        let mut sources = self.sources.iter().flatten();
+        sources.find(|(_, source)| source.as_str() == Self::STATED_TIME).map(|(column, _)| column)
+    }
+
+    /// The created time that the definition names, which is the stated time if there is one.
+    pub fn written_created_time(&self) -> Option<&Name> {
+        self.stated_time().or(self.created_time.as_ref())
+    }
+
+    /// Makes the created time the [stated time](Self::stated_time), and copies it into a new one with the name `known`.
+    pub fn keep_stated_time(&mut self, known: Name) {
+        let Some(stated) = self.created_time.take() else { return };
+        let sources = self.sources.get_or_insert_default();
+        let from = sources.insert(stated.clone(), Self::STATED_TIME.to_owned());
+        sources.insert(known.clone(), from.unwrap_or_else(|| stated.to_string()));
+        self.created_time = Some(known);
+    }
+
+    /// Undoes [`Self::keep_stated_time`]. The result is for showing the definition, and does not describe the stored rows.
+    pub fn as_written(&self) -> Cow<'_, Self> {
+        let Some(stated) = self.stated_time() else { return Cow::Borrowed(self) };
+        let mut sources = self.sources.clone().unwrap_or_default();
+        sources.retain(|column, _| column != stated && Some(column) != self.created_time.as_ref());
+        sources.extend(self.source_of(stated).map(|from| (stated.clone(), from.to_owned())));
+        let sources = Some(sources).filter(|sources| !sources.is_empty());
+        Cow::Owned(Self { created_time: Some(stated.clone()), sources, ..self.clone() })
+    }
+
+    /// The same version for copies of stored rows. They have each column under its own name, and none is derived from another.
+    #[must_use]
+    pub fn for_copies(&self) -> Self {
+        let marked = self.stated_time().map(|stated| (stated.clone(), Self::STATED_TIME.to_owned()));
+        Self { sources: marked.map(|marked| BTreeMap::from([marked])), ..self.clone() }
     }
 
     /// The default mode: `known` if rows have a created time, else `event`.
@@ -283,7 +329,7 @@ impl ViewDefinition {
         match self.known_after() {
             Some(_) if !self.states_created_time() => None,
             Some(known_after) => Some(Self::after(&self.event_time, known_after)),
-            None => self.created_time.as_ref().map(Name::to_string),
+            None => self.written_created_time().map(Name::to_string),
         }
     }
 
@@ -302,7 +348,15 @@ impl ViewDefinition {
 
     /// The name that a column has in the data, if it differs.
     pub fn source_of(&self, column: &Name) -> Option<&str> {
-        self.sources.as_ref()?.get(column).map(String::as_str)
+        let sources = self.sources.as_ref()?;
+        match sources.get(column)?.as_str() {
+            // The stated time and the created time come from one column of the data.
+            Self::STATED_TIME => {
+                let from = sources.get(self.created_time.as_ref()?)?.as_str();
+                (from != column.as_str()).then_some(from)
+            }
+            from => Some(from),
+        }
     }
 
     /// The feature of this name, with its position.

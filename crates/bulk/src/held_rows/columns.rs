@@ -122,6 +122,14 @@ impl History {
             .unwrap_or_else(|| new_null_array(&wanted, rows.num_rows()))
     }
 
+    /// The created time that `times` give the copy of a row. That of a live row stays empty, since it does not stand for the delay.
+    pub(super) fn created_time_of_copy(&self, times: &CreatedTimes, rank: &Rank) -> Option<TimestampUs> {
+        if self.view.can_be_live() && rank.created_time.is_none() {
+            return None;
+        }
+        times.of_row(rank.event_time, rank.created_time)
+    }
+
     /// Returns one of its own features for rows that were read.
     pub(super) fn column<'r>(&self, rows: &'r RecordBatch, name: &str) -> Option<&'r ArrayRef> {
         rows.column_by_name(self.view.feature(name)?.1.column.as_str())

@@ -140,7 +140,7 @@ async fn push(app: &App, project: &Name, view: Name, mut df: Arc<Columns>) -> Re
 
 /// The columns with the times of a view. Feast's own client has names for them that do not depend on the view.
 fn time_columns(view: &ViewDefinition, df: &Columns) -> BTreeMap<String, String> {
-    let created_time = view.created_time.as_ref().filter(|_| view.known_after().is_none());
+    let created_time = view.written_created_time().filter(|_| view.known_after().is_none());
     let times = [(Some(&view.event_time), "event_timestamp"), (created_time, "created")];
     let sent = times.into_iter().filter_map(|(column, usual)| {
         let column = column?;

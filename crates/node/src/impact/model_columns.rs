@@ -329,7 +329,7 @@ impl Visit<'_> {
             (Kind::View, _) => {
                 let view = self.view(far)?;
                 let mut all = columns::matching(view, |_| true);
-                all.extend([&view.event_time].into_iter().chain(&view.created_time).map(Name::to_string));
+                all.extend(view.times().map(Name::to_string));
                 with_keys(view, all, Loads::OfReader)
             }
             (Kind::Model, _) => Reach::Training(far.id),

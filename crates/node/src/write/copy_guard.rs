@@ -71,7 +71,9 @@ impl CopyGuard {
             to: to.clone(),
             watched: Arc::new(watched.into_iter().map(|view| (view.history, view.clone())).collect()),
             // A discard needs no created time, and one that a copy is given is not that of its corrections.
-            by_created_time: !is_release && from.created_time.is_some() && to.known_after().is_none(),
+            by_created_time: !is_release
+                && from.created_time.is_some()
+                && (to.known_after().is_none() || to.can_be_live()),
             checked_up_to: TimestampUs::MIN,
             attempt: 1,
             attempt_began: Instant::now(),

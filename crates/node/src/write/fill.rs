@@ -6,6 +6,7 @@
 //!   the earlier version: it was known from then on. But if the new version derives created times from event times, it does so for these
 //!   rows, too (`docs/design/definitions.md#created-times-that-follow-from-event-times`);
 //! - from revision 6 on, a pushed correction or deletion states when it was pushed, instead of taking a delay;
+//! - a live row states its commit, since its empty created time would stand for that of the load;
 //! - all rows have the commit time of the load, since the version served none of them before;
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
 //!   that is not older, and filling can be repeated. Events are recognized by their commits instead.
@@ -25,11 +26,11 @@ use std::{
 
 use arrow::{
     array::{
-        Array, ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, TimestampMicrosecondArray,
+        Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions, TimestampMicrosecondArray,
         new_null_array,
     },
     compute::filter_record_batch,
-    datatypes::{DataType as ArrowType, Field, Schema, TimestampMicrosecondType},
+    datatypes::{DataType as ArrowType, Field, Schema},
 };
 use lineate_bulk::{
     CreatedTimes, Dating, ErasedRows, LoadCommit, LoadPolicy, LoadSink, LoadWriter, RuleCheck, Screen,
@@ -49,7 +50,7 @@ use lineate_segment::{
     matcher::Visibility,
     merge::{Scan, ScannedKeys},
     run::{EncodedKeys, KeyRef, RowSource, RunKeys},
-    schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, ViewSchema},
+    schema::{DELETED_COLUMN, ViewSchema},
     versions::RowOrder,
 };
 use lineate_state::{
@@ -196,8 +197,7 @@ impl Reader {
             let meta = replica.meta();
             (Copies::of(&meta, versions.from.history), Copies::of(&meta, versions.to.history))
         };
-        let intake =
-            Intake::new(&ViewDefinition { sources: None, ..versions.to.clone() }).with_rounding(false);
+        let intake = Intake::new(&versions.to.for_copies()).with_rounding(false);
         let created_times = CreatedTimes::between(&replica.meta(), &versions.from, &versions.to);
         let own_erased = erased.of_view(replica, &versions.to);
         let erased = erased.of_view(replica, &versions.from);
@@ -286,7 +286,8 @@ impl Reader {
         let scan = Scan { runs: &runs, keys, schema: &stored, first_rows: usize::MAX };
         let late = self.late_changes_in(&scan, snapshot)?;
         let schema = ViewSchema::of(from);
-        let dater = Dater::of(&self.replica, from, &schema).filter(|_| from.created_time == to.created_time);
+        let dater = Dater::of(&self.replica, from, &schema)
+            .filter(|_| from.written_created_time() == to.written_created_time());
         let may_have_corrections =
             !own.0.is_empty() && (dater.is_some() || self.own_late_changes.rule().is_some());
         let early = may_have_corrections.then(|| present(from)).transpose()?;
@@ -367,6 +368,10 @@ impl Reader {
         rank: &Rank,
         up_to: TimestampUs,
     ) -> bool {
+        // A live row counts from its commit, and has no delay.
+        if rank.created_time.is_none() {
+            return false;
+        }
         let time_of_copy = |created_time| self.created_times.of_row(rank.event_time, created_time);
         rows.of_event_time(key, rank).any(|(run, entry)| {
             run.commit_time(entry) <= up_to
@@ -451,7 +456,13 @@ impl Reader {
         let comparable = |time| self.created_times.comparable(rank.event_time, time);
         let created_time = comparable(self.created_times.of_row(rank.event_time, rank.created_time));
         let dated = self.dates_undated_rows().then(|| self.corrections.time_of(rank.commit_time));
-        let same_times = [created_time, created_time.or(dated), created_time.max(late.time_of_copy(rank))];
+        let of_copy = comparable(self.time_of_copy(rank));
+        let same_times = match from.can_be_live() && rank.created_time.is_none() {
+            true => [of_copy; 4],
+            false => {
+                [of_copy, created_time, created_time.or(dated), created_time.max(late.time_of_copy(rank))]
+            }
+        };
         // Other held rows may never be released, so they replace nothing.
         let held = held.into_iter().flat_map(|held| held.of_event_time(key, rank));
         let held_by_fills = held.filter(|(run, entry)| {
@@ -466,9 +477,12 @@ impl Reader {
                     .own_late_changes
                     .rule()
                     .is_some_and(|rule| !rule.repairs.contains(&committed) && !rule.covers(&run.rank(entry)));
+            let has_arrived_there =
+                committed == rank.commit_time && to.can_be_live() && run.created_time(entry).is_none();
             committed <= up_to
                 && rewritten >= written
                 && (!has_created
+                    || has_arrived_there
                     || is_dated_there
                     || same_times.contains(&comparable(run.created_time(entry))))
         })
@@ -483,29 +497,25 @@ impl Reader {
                 .cloned()
                 .ok_or_else(|| Error::Internal(format!("stored rows of {from} have no column `{name}`")))
         };
-        let mut columns: Vec<(&str, ArrayRef)> = Vec::with_capacity(to.features.len() + to.keys.len() + 3);
+        let mut columns: Vec<(&str, ArrayRef)> = Vec::with_capacity(to.features.len() + to.keys.len() + 4);
         for key in &to.keys {
             columns.push((key.name.as_str(), column(key.name.as_str())?));
         }
         columns.push((to.event_time.as_str(), column(from.event_time.as_str())?));
         if let Some(name) = &to.created_time {
-            let created = from.created_time.as_ref().map(|created| column(created.as_str())).transpose()?;
-            let known = match created {
-                created if to.known_after().is_some() => {
-                    self.created_times.of_rows(&column(from.event_time.as_str())?, created.as_ref())
-                }
-                Some(created) if self.dates_undated_rows() => {
-                    let committed = self.committed(&column(COMMIT_TIME_COLUMN)?);
-                    let committed = committed.as_primitive::<TimestampMicrosecondType>();
-                    let both = created.as_primitive::<TimestampMicrosecondType>().iter().zip(committed);
-                    let known: TimestampMicrosecondArray =
-                        both.map(|(created, committed)| created.or(committed)).collect();
-                    Arc::new(known.with_timezone("UTC")) as ArrayRef
-                }
-                Some(created) => created,
-                None => self.committed(&column(COMMIT_TIME_COLUMN)?),
+            let schema = ViewSchema::of(from);
+            let ranks = ranks_of(stored, &schema);
+            let known: TimestampMicrosecondArray =
+                ranks.iter().map(|rank| Some(self.time_of_copy(rank)?.0)).collect();
+            let known: ArrayRef = Arc::new(known.with_timezone("UTC"));
+            columns.push((name.as_str(), date_late_changes(late, stored, &schema, &known)));
+        }
+        if let Some(name) = to.stated_time() {
+            let stated = match from.written_created_time().filter(|_| from.known_after().is_none()) {
+                Some(old) => column(old.as_str())?,
+                None => new_null_array(&ArrowType::Null, stored.num_rows()),
             };
-            columns.push((name.as_str(), date_late_changes(late, stored, &ViewSchema::of(from), &known)));
+            columns.push((name.as_str(), stated));
         }
         for feature in &to.features {
             let values = match same_feature(from, to, feature) {
@@ -522,6 +532,15 @@ impl Reader {
         Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
     }
 
+    /// The created time of the copy of a row, unless that is a late change.
+    fn time_of_copy(&self, rank: &Rank) -> Option<TimestampUs> {
+        let from = &self.versions.from;
+        let created = self.created_times.of_row(rank.event_time, rank.created_time);
+        let is_undated = created.is_none() && (from.created_time.is_none() || self.dates_undated_rows());
+        let is_live = from.can_be_live() && rank.created_time.is_none();
+        if is_undated || is_live { created.max(Some(self.first_known(rank.commit_time))) } else { created }
+    }
+
     /// Whether a null created time becomes the commit time of the original. With that of the fill, a row would outrank its corrections.
     fn dates_undated_rows(&self) -> bool {
         let to = &self.versions.to;
@@ -531,13 +550,6 @@ impl Reader {
     /// The time of day at which the rows of a commit arrived.
     fn first_known(&self, commit_time: TimestampUs) -> TimestampUs {
         self.corrections.time_of(self.kept.get(&commit_time).copied().unwrap_or(commit_time))
-    }
-
-    /// Applies [`Self::first_known`] to a column.
-    fn committed(&self, times: &ArrayRef) -> ArrayRef {
-        let times = times.as_primitive::<TimestampMicrosecondType>().values().iter();
-        let times = times.map(|time| self.first_known(TimestampUs(*time)).0);
-        Arc::new(TimestampMicrosecondArray::from_iter_values(times).with_timezone("UTC"))
     }
 
     fn explain(&self, error: Error) -> Error {
@@ -557,7 +569,7 @@ impl Reader {
         if self.has_tied_events.load(Ordering::Relaxed) {
             notices.push(Notice::new(NoticeCode::TiedEvents, TIED_EVENTS));
         }
-        if let Some(column) = to.created_time.as_ref().filter(|_| without_created > 0) {
+        if let Some(column) = to.written_created_time().filter(|_| without_created > 0) {
             notices.push(Notice::new(
                 NoticeCode::KnownLater,
                 phrase!(
@@ -568,7 +580,7 @@ impl Reader {
             ).in_column(column.to_string()));
         }
         let counts_from_writing = rows > 0 && from.created_time.is_none() && to.known_after().is_none();
-        if let Some(column) = to.created_time.as_ref().filter(|_| counts_from_writing) {
+        if let Some(column) = to.written_created_time().filter(|_| counts_from_writing) {
             notices.push(Notice::new(
                 NoticeCode::KnownLater,
                 phrase!(

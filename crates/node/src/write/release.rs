@@ -131,7 +131,7 @@ impl Release {
         let Versions { from, to } = &versions;
         Ok(Self {
             held: HeldRows::open(replica, from, to, up_to)?,
-            intake: Intake::new(&ViewDefinition { sources: None, ..to.clone() }).with_rounding(false),
+            intake: Intake::new(&to.for_copies()).with_rounding(false),
             rules: replica.rules_of(to)?,
             breaches: Breaches::default(),
             replaced: 0,
@@ -237,7 +237,10 @@ impl Release {
             .iter()
             .zip(&self.held.sources)
             .map(|(feature, source)| (&feature.name, source.as_ref()));
-        let times = [(&to.event_time, Some(&from.event_time))];
+        let stated = to
+            .stated_time()
+            .map(|name| (name, from.written_created_time().filter(|_| from.known_after().is_none())));
+        let times = [(&to.event_time, Some(&from.event_time))].into_iter().chain(stated);
         let named = to.keys.iter().map(|key| (&key.name, Some(&key.name))).chain(features).chain(times);
         let named =
             named.map(|(name, source)| (name.as_str(), column(source.map(|source| source.as_str())), true));

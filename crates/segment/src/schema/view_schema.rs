@@ -25,13 +25,14 @@ pub fn timestamp_type() -> ArrowType {
 
 /// The canonical Arrow schema of a view version.
 ///
-/// Columns, in order: the keys as declared, the event time, the created time if the view has one, the features as
-/// declared, and [`DELETED_COLUMN`]. Keys, event time and the tombstone mark are never null. Clones share the columns.
+/// Columns, in order: the keys as declared, the event time, the created time and the stated time if the view has them,
+/// the features as declared, and [`DELETED_COLUMN`]. Keys, event time and the tombstone mark are never null. Clones share the columns.
 #[derive(Debug, Clone)]
 pub struct ViewSchema {
     arrow: SchemaRef,
     keys: Arc<[KeyColumn]>,
     created_time: Option<usize>,
+    stated_time: Option<usize>,
     features: Range<usize>,
 }
 
@@ -43,10 +44,12 @@ impl ViewSchema {
             fields.push(arrow_field(key.name.as_str(), &key.key_type.data_type(), false));
         }
         fields.push(Field::new(view.event_time.as_str(), timestamp_type(), false));
-        let created_time = view.created_time.as_ref().map(|created_time| {
-            fields.push(Field::new(created_time.as_str(), timestamp_type(), true));
+        let mut add_time = |name: &Name| {
+            fields.push(Field::new(name.as_str(), timestamp_type(), true));
             fields.len() - 1
-        });
+        };
+        let created_time = view.created_time.as_ref().map(&mut add_time);
+        let stated_time = view.stated_time().map(add_time);
         let first_feature = fields.len();
         for feature in &view.features {
             fields.push(arrow_field(feature.column.as_str(), &feature.data_type, true));
@@ -57,6 +60,7 @@ impl ViewSchema {
             arrow: Arc::new(Schema::new(fields)),
             keys: view.keys.as_slice().into(),
             created_time,
+            stated_time,
             features,
         }
     }
@@ -84,6 +88,11 @@ impl ViewSchema {
     /// Returns the position of the created time, if the view has one.
     pub fn created_time(&self) -> Option<usize> {
         self.created_time
+    }
+
+    /// Returns the position of the [stated time](ViewDefinition::stated_time), if the view has one. It follows the created time.
+    pub fn stated_time(&self) -> Option<usize> {
+        self.stated_time
     }
 
     /// Returns the positions of the features, in declared order.

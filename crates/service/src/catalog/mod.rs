@@ -187,6 +187,7 @@ impl<'a> Describer<'a> {
             self.app.node().meta().read().refreshes(view.history).and_then(|done| done.times.last().copied());
         let (rules, fresh_us) = watches::of_view(&self.catalog, view);
         let engine = &self.app.node().definitions().expression_engine();
+        let written = view.as_written();
         View {
             revision: view.revision.number(),
             revision_warning: Reviewer { catalog: &self.catalog, engine }
@@ -204,7 +205,7 @@ impl<'a> Describer<'a> {
             entity: view.entity.to_string(),
             keys: key_columns(&view.keys),
             event_time: view.event_time.to_string(),
-            created_time: view.created_time.as_ref().map(ToString::to_string),
+            created_time: written.created_time.as_ref().map(ToString::to_string),
             ttl_us: view.ttl.map(|ttl| ttl.0),
             naive_times_are_utc: view.naive_times_are_utc,
             file_options: view.files.as_ref().map(Into::into),
@@ -220,7 +221,7 @@ impl<'a> Describer<'a> {
             annotations: Some(self.annotations(NodeKind::View, &view.project, &view.name)),
             record: record.map(|record| record.to_string()).unwrap_or_default(),
             shares_history,
-            sources: view
+            sources: written
                 .sources
                 .iter()
                 .flatten()

@@ -422,7 +422,9 @@ async fn finish_all(spools: Vec<Spool<'_>>, name: &str) -> Result<Vec<SourceFile
 /// The canonical columns of a view under their names in the data.
 pub(super) fn fields_in_data(view: &ViewDefinition) -> Vec<Field> {
     let columns = ViewSchema::of(view).arrow().fields().len();
-    history_schema(view).fields().iter().take(columns).map(|field| in_data(field, view)).collect()
+    // The data has the stated time, so a created time beside that goes under its own name.
+    let written = view.as_written();
+    history_schema(view).fields().iter().take(columns).map(|field| in_data(field, &written)).collect()
 }
 
 /// A column of a view under its name in the data.

@@ -514,9 +514,7 @@ pub(super) fn words_in_name(value: &str) -> Vec<String> {
 /// The keys, times and features of a view.
 fn columns(view: &ViewDefinition) -> impl Iterator<Item = &Name> {
     let keys = view.keys.iter().map(|key| &key.name);
-    keys.chain([&view.event_time])
-        .chain(&view.created_time)
-        .chain(view.features.iter().map(|feature| &feature.name))
+    keys.chain(view.times()).chain(view.features.iter().map(|feature| &feature.name))
 }
 
 fn no_column(view: &ViewDefinition, name: &str) -> String {

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use lineate_types::{
-    Computation, EventCopy, EventIdentity, Feature, HistoryId, KeyColumn, Name, TimestampUs, ViewDefinition,
+    Computation, DataType, EventCopy, EventIdentity, Feature, HistoryId, KeyColumn, Name, TimestampUs,
+    ViewDefinition,
 };
 
 use super::{
@@ -66,8 +67,12 @@ impl Catalog {
         let former_keys =
             original.keys.iter().chain(&named_keys).map(|key| (&key.name, key.key_type.data_type()));
         let features = original.features.iter().map(|feature| (&feature.column, feature.data_type.clone()));
-        let features =
-            former_keys.chain(features).filter(|(column, _)| keys.iter().all(|key| key.name != **column));
+        // Windows can read the stated time like a feature.
+        let stated = original.stated_time().map(|column| (column, DataType::Timestamp));
+        let features = former_keys
+            .chain(stated)
+            .chain(features)
+            .filter(|(column, _)| keys.iter().all(|key| key.name != **column));
         ViewDefinition {
             id: self.next_view(),
             history,

@@ -119,7 +119,8 @@ pub(super) fn reads_the_same_rows(old: &ViewDefinition, new: &ViewDefinition) ->
         ..new.clone()
     };
     // The rows of a view that cannot be live do not say when they arrived.
-    let has_same_times = old.known_after() == new.known_after() && old.can_be_live() == new.can_be_live();
+    let has_same_times = (old.known_after(), old.stated_time()) == (new.known_after(), new.stated_time())
+        && old.can_be_live() == new.can_be_live();
     old.features.iter().all(keeps) && as_old == *old && has_same_times
 }
 
@@ -349,7 +350,7 @@ pub(super) fn times_of_filled_rows(present: &ViewDefinition, view: &ViewDefiniti
             .to_owned();
     }
     let is_new = present.created_time.is_none();
-    let Some(created) = view.created_time.as_ref().filter(|_| is_new) else { return String::new() };
+    let Some(created) = view.written_created_time().filter(|_| is_new) else { return String::new() };
     format!(
         ", which have no `{created}` and count as known only from when they were written; if the files have it, ingest them \
          again instead"
@@ -387,7 +388,7 @@ pub(super) fn moved_writes(
 
 /// The columns of the keys and times.
 fn fixed_columns(view: &ViewDefinition) -> impl Iterator<Item = &Name> {
-    view.keys.iter().map(|key| &key.name).chain([&view.event_time]).chain(&view.created_time)
+    view.keys.iter().map(|key| &key.name).chain(view.times())
 }
 
 /// Returns an unused column for a new feature: its name, with a number if that is taken.

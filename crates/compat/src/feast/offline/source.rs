@@ -70,7 +70,7 @@ pub(super) fn saved(app: &App, source: &str) -> Result<Option<DatasetState>> {
 
 /// The keys, times and features of a view, without a created time that follows from the event time.
 pub(super) fn columns(view: &ViewDefinition) -> Vec<Column<'_>> {
-    let created_time = view.created_time.as_ref().filter(|_| view.known_after().is_none());
+    let created_time = view.written_created_time().filter(|_| view.known_after().is_none());
     let keys = view.keys.iter().map(|key| (&key.name, key.key_type.data_type()));
     let times = [&view.event_time].into_iter().chain(created_time).map(|time| (time, DataType::Timestamp));
     let features = view.features.iter().map(|feature| (&feature.name, feature.data_type.clone()));

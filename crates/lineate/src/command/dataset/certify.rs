@@ -267,7 +267,8 @@ async fn write_rows(
     let mut lacks_created_times = false;
     while let Some(batch) = rows.next_batch().await {
         let batch = batch?;
-        let created = view.created_time.as_ref().and_then(|name| batch.column_by_name(name));
+        // The time from which a row counts follows its event time. The definition can name a column from which that is only copied.
+        let created = view.created_time.as_ref().and(batch.columns().get(view.keys.len() + 1));
         lacks_created_times |= created.is_none_or(|times| times.null_count() > 0);
         let lacking =
             || lineate_client::Error::Answer(format!("the rows of {name} lack their loads or times"));

@@ -24,8 +24,8 @@ impl RivalSearch {
             (is_held || searched.history == remainder.view.history).then(|| Self {
                 copies: remainder.written.segments.clone(),
                 searched: searched.clone(),
-                // With a delay, a correction would pass for the first version, and reach earlier labels.
-                by_created_time: !is_held && searched.known_after().is_none(),
+                // If readers date corrections, one would pass for the first version, and reach earlier labels.
+                by_created_time: !is_held && (searched.known_after().is_none() || searched.can_be_live()),
             })
         };
         family.iter().filter_map(search).collect()

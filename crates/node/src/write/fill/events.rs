@@ -136,7 +136,7 @@ impl<'a> EventFill<'a> {
 
     /// The created time of a copy, unless an earlier version of its event needs a later one.
     pub(super) fn created_time(&self, rank: &Rank) -> TimestampUs {
-        let created = self.reader.created_times.of_row(rank.event_time, rank.created_time);
+        let created = self.reader.time_of_copy(rank);
         created.max(self.late.time_of_copy(rank)).unwrap_or_else(|| self.written_at(rank))
     }
 

@@ -93,7 +93,8 @@ impl EventFill<'_> {
                 }
                 // A version that has the row's own times is there already, or its copy hides the row.
                 let tied = || earlier.iter().filter(|other| other.event_time == row.event_time);
-                let Some(created) = row.created_time.filter(|_| from.created_time == to.created_time) else {
+                let has_same_times = from.written_created_time() == to.written_created_time();
+                let Some(created) = row.created_time.filter(|_| has_same_times) else {
                     continue;
                 };
                 if tied().all(|other| self.created_time(other) != created) {

@@ -151,7 +151,9 @@ impl ValueFill {
         let (path, present) = (&first.path, intake.columns_in(&first.open()?)?);
         let mut narrow = view.clone();
         narrow.features.retain(|feature| present.contains(feature.name.as_str()));
-        narrow.created_time.take_if(|column| !present.contains(column.as_str()));
+        if view.written_created_time().is_some_and(|column| !present.contains(column.as_str())) {
+            narrow.created_time = None;
+        }
         if let Some(id) = view.features.iter().find(|id| is_id(view, id) && !narrow.features.contains(id)) {
             return Err(Problem::invalid(phrase!(
                 "{path} lacks `{0}`, which identifies the events of {view}; add that column, or name it with {column}",

@@ -92,6 +92,21 @@ impl<'a> LoadStep<'a> {
         colliding
     }
 
+    /// The keys that have several rows with one event time.
+    pub(super) fn keys_with_repeated_times(&self) -> Vec<KeyRef<'_>> {
+        let mut repeating = Vec::new();
+        let mut times: Vec<i64> = Vec::new();
+        for of_key in self.sorted_keys().chunk_by(|one, next| one.0 == next.0) {
+            times.clear();
+            times.extend(of_key.iter().flat_map(|&(_, run, position)| self.event_times(run, position)));
+            times.sort_unstable();
+            if !times.is_sorted_by(|one, next| one < next) {
+                repeating.push(of_key[0].0);
+            }
+        }
+        repeating
+    }
+
     fn event_times(&self, run: usize, position: usize) -> &[i64] {
         let entries: &RunKeys = &self.runs[run].1;
         &entries.times().event[entries.rows_of(position)]

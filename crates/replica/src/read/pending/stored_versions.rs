@@ -170,6 +170,11 @@ pub(super) fn created_time(rows: &RecordBatch, schema: &ViewSchema, row: usize) 
     times.is_valid(row).then(|| TimestampUs(times.value(row)))
 }
 
+pub(super) fn stated_time(rows: &RecordBatch, schema: &ViewSchema, row: usize) -> Option<TimestampUs> {
+    let times = rows.column(schema.stated_time()?).as_primitive::<TimestampMicrosecondType>();
+    times.is_valid(row).then(|| TimestampUs(times.value(row)))
+}
+
 /// Converts the ids to the types of `ids`, as the release of held rows does. A row has no id if that fails.
 pub(super) fn event_ids(rows: &RecordBatch, ids: &[Field]) -> Result<EventIds> {
     let mut columns: Vec<ArrayRef> = Vec::with_capacity(ids.len());

@@ -25,7 +25,7 @@ use lineate_types::{Action, BucketRange, Feature, Phrase, Problem, TimestampUs, 
 use super::{
     copy_order::{RowVersion, plan_copies},
     open, overlapping,
-    stored_versions::{StoredVersions, VersionRules, created_time, event_ids, ranks_of},
+    stored_versions::{StoredVersions, VersionRules, created_time, event_ids, ranks_of, stated_time},
 };
 use crate::{
     Error, Result,
@@ -237,7 +237,8 @@ impl<'a> Step<'a> {
                 if version.is_deleted {
                     continue;
                 }
-                *value = self.value_for(key, event_time, version, &ranks[done..done + rows], &all_versions);
+                let (stated, tied) = (stated_time(stored, self.view, version.row), &ranks[done..done + rows]);
+                *value = self.value_for(key, event_time, version, stated, tied, &all_versions);
                 let Some(value) = *value else { continue };
                 self.is_unmatched[value] = false;
                 version.gets_values =
@@ -277,22 +278,27 @@ impl<'a> Step<'a> {
         Ok((self.with_values(stored, &columns, &copies)?, done))
     }
 
-    /// The row of the values for a version. `tied` has the ranks of all stored rows with its key and event time.
+    /// The row of the values for a version, which can have a `stated` time. `tied` has the ranks of all stored rows with its key and event time.
     fn value_for(
         &self,
         key: KeyRef<'_>,
         event_time: TimestampUs,
         version: &RowVersion<'_>,
+        stated: Option<TimestampUs>,
         tied: &[Rank],
         all_versions: &StoredVersions<'_>,
     ) -> Option<usize> {
         let of_event = self.rows.get(&event_name(key, event_time, version.id?))?;
+        // Only an export knows from when a live row counts. Other files have the time that it has stated.
+        let is_exported = of_event.iter().any(|(created, _)| *created == version.known_at);
+        let wanted = if is_exported { version.known_at } else { stated.or(version.known_at) };
+
         // Every version of an event gets a value: the last one that was known by then, or else the first.
-        let known = of_event.partition_point(|(created, _)| *created <= version.known_at);
+        let known = of_event.partition_point(|(created, _)| *created <= wanted);
         let (created, row) = *of_event.get(known.saturating_sub(1))?;
         if self.stored.view().identity.is_some()
             || self.files.schema.created_time().is_none()
-            || created == version.known_at
+            || created == wanted
         {
             return Some(row);
         }

@@ -7,6 +7,7 @@ use arrow::{
     datatypes::{SchemaRef, TimestampMicrosecondType},
 };
 use lineate_segment::{
+    Rank,
     late_changes::LateChanges,
     merge::{MarkedRows, Scan, ScannedKeys},
     run::RowSource,
@@ -91,7 +92,8 @@ impl ViewRows {
         self
     }
 
-    /// Like [`Self::read`], but late changes have the created time from which they count.
+    /// Like [`Self::read`], but late changes and live rows have the created time from which they count. So an export that is loaded into
+    /// another view gives its labels the same values.
     ///
     /// # Errors
     /// Those of [`Self::read`].
@@ -102,18 +104,22 @@ impl ViewRows {
         take: &mut dyn FnMut(RecordBatch) -> Result<()>,
     ) -> Result<()> {
         let schema = ViewSchema::of(&self.view);
-        let has_late_changes =
-            self.visibility.late_change_rule().is_some() && holds_rows_of(&self.view).is_none();
-        let (Some(created), true) = (schema.created_time(), has_late_changes) else {
+        let (has_late_changes, can_be_live) =
+            (self.visibility.late_change_rule().is_some(), self.view.can_be_live());
+        let is_dated = (has_late_changes || can_be_live) && holds_rows_of(&self.view).is_none();
+        let (Some(created), true) = (schema.created_time(), is_dated) else {
             return self.read(buckets, columns, None, take);
         };
         let shown = ShownColumns::new(&self.view, columns, self.visibility.corrections.clone())?;
         let stored = schema.stored(true);
         for step in self.steps(buckets, None) {
-            let late = self.late_changes_in(&step)?;
+            let late = has_late_changes.then(|| self.late_changes_in(&step)).transpose()?;
             self.read_stored(step, &stored, None, |batch| {
                 let mut dated = batch.columns().to_vec();
-                dated[created] = date_late_changes(&late, batch, &schema, batch.column(created));
+                dated[created] = match &late {
+                    Some(late) => date_late_changes(late, batch, &schema, batch.column(created)),
+                    None => self.with_arrivals(batch, &schema),
+                };
                 take(shown.show(&RecordBatch::try_new(batch.schema(), dated)?.project(columns)?)?)
             })?;
         }
@@ -215,6 +221,15 @@ impl ViewRows {
             }
         }
         Ok(is_dated.then_some(checksum))
+    }
+
+    /// The created times of stored rows, with the time of the commit for each empty one.
+    fn with_arrivals(&self, rows: &RecordBatch, schema: &ViewSchema) -> ArrayRef {
+        let clock = &self.visibility.corrections;
+        let known = |rank: Rank| rank.created_time.unwrap_or_else(|| clock.time_of(rank.commit_time)).0;
+        let times =
+            TimestampMicrosecondArray::from_iter_values(ranks_of(rows, schema).into_iter().map(known));
+        Arc::new(times.with_timezone("UTC"))
     }
 
     fn late_changes_in(&self, buckets: &Range<u16>) -> Result<LateChanges> {

@@ -444,7 +444,8 @@ fn view_facts(view: &ViewDefinition) -> Facts {
     }
     // The source of a derived created time is reported as the created time.
     let derived = view.created_time.as_ref().filter(|_| view.known_after().is_some());
-    let sources = view.sources.iter().flatten().filter(|(name, _)| Some(*name) != derived);
+    let written = view.as_written();
+    let sources = written.sources.iter().flatten().filter(|(name, _)| Some(*name) != derived);
     facts.extend(sources.map(|(name, source)| (("source of", name.to_string()), source.clone())));
     facts.extend(view.features.iter().map(|feature| {
         let how = view.aggregate(feature.name.as_str()).map(|aggregate| format!(" = {aggregate}"));

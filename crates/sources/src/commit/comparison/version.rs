@@ -333,6 +333,7 @@ impl VersionComparison {
             let mut columns = rows.columns()[..=schema.event_time()].to_vec();
             let nulls = |position: usize| new_null_array(ranked.field(position).data_type(), rows.num_rows());
             columns.extend(schema.created_time().map(nulls));
+            columns.extend(schema.stated_time().map(nulls));
             for (feature, position) in self.view.features.iter().zip(schema.features()) {
                 columns.push(match held.feature(feature.name.as_str()) {
                     Some((index, _)) => rows.column(held_schema.features().start + index).clone(),

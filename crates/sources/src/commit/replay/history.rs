@@ -366,7 +366,7 @@ impl ReplayWork {
             return Ok(counts);
         }
 
-        let view = ViewDefinition { sources: None, files: None, ..self.newest.clone() };
+        let view = ViewDefinition { files: None, ..self.newest.for_copies() };
         let file = self.spool(plan, &view, cancellation).await?;
         self.check_current().await?;
         let erased = self.erased.clone();

@@ -177,6 +177,7 @@ impl CreatedTime {
     /// can mean anything, so it does not date the rows unless the view says so.
     pub(in crate::catalog) fn default_column(view: &ViewDefinition) -> Name {
         let keys = view.keys.iter().map(|key| &key.name).chain([&view.event_time]);
+        let keys = keys.chain(view.written_created_time().filter(|_| view.known_after().is_none()));
         let columns = keys.chain(view.features.iter().map(|feature| &feature.name));
         let taken: Vec<&str> =
             columns.flat_map(|name| [name.as_str(), view.source_of(name).unwrap_or_default()]).collect();

@@ -19,7 +19,7 @@ impl Export<'_> {
             self.texts.annotations(NodeKind::View, project, name);
         let WrittenColumns { event_time, created_time, naive_times, from, features } = match view.computation
         {
-            None => written_columns(view, &columns),
+            None => written_columns(&view.as_written(), &columns),
             Some(_) => WrittenColumns::default(),
         };
         let has_implied_entity = catalog.find_entity(project, &view.entity).is_some_and(is_implied);

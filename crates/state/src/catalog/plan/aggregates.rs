@@ -339,7 +339,7 @@ fn stored_key(
     events: &ViewDefinition,
 ) -> Result<KeyColumn, Error> {
     let (name, wanted) = (&key.name, key.key_type.data_type());
-    let is_time = *name == events.event_time || Some(name) == events.created_time.as_ref();
+    let is_time = events.times().any(|time| time == name);
     match events.stored_column(name.as_str()).filter(|_| !is_time) {
         Some((column, found)) if found == wanted => {
             Ok(KeyColumn { name: column.clone(), key_type: key.key_type })

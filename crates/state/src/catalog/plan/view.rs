@@ -257,6 +257,11 @@ impl Planner<'_> {
             view.sources.get_or_insert_default().insert(column.clone(), source);
             view.created_time = Some(column);
         }
+        // A column of the data must keep its values, so live rows leave a copy of it empty.
+        if view.can_be_live() && view.known_after().is_none() {
+            let known = CreatedTime::default_column(&view);
+            view.keep_stated_time(known);
+        }
         view
     }
 

@@ -34,7 +34,8 @@ pub(super) fn differences(old: &ViewDefinition, new: &ViewDefinition) -> Vec<Str
         let sources: Vec<String> = sources.map(|(name, source)| format!("{name} from `{source}`")).collect();
         or_none(Some(sources.join(", ")).filter(|sources| !sources.is_empty()))
     };
-    differs("names in the data", sources(old, new), sources(new, old));
+    let (old_written, new_written) = (old.as_written(), new.as_written());
+    differs("names in the data", sources(&old_written, &new_written), sources(&new_written, &old_written));
     let renamed = |feature: &Feature, features: &[Feature]| {
         let same = features.iter().find(|other| other.column == feature.column);
         same.filter(|other| other.name != feature.name).map(|other| other.name.clone())

@@ -167,8 +167,7 @@ impl Planner<'_> {
             ));
         }
         let keys = view.keys.iter().map(|key| (&key.name, key.key_type.data_type()));
-        let times =
-            [&view.event_time].into_iter().chain(&view.created_time).map(|time| (time, DataType::Timestamp));
+        let times = view.times().map(|time| (time, DataType::Timestamp));
         let features = view.features.iter().map(|feature| (&feature.name, feature.data_type.clone()));
         let columns: Vec<_> = keys
             .chain(times)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Hash, Name, Revision, ServiceDefinition, ViewDefinition};
+use lineate_types::{DataType, Feature, Hash, Name, Revision, ServiceDefinition, ViewDefinition};
 use minicbor::Encode;
 
 use crate::{catalog::Catalog, codec};
@@ -32,7 +32,7 @@ struct ViewForm<'a> {
     #[n(8)]
     naive_times_are_utc: bool,
     #[n(9)]
-    features: &'a [lineate_types::Feature],
+    features: &'a [Feature],
     /// The first version of the view that shares its rows.
     #[n(10)]
     history_since: u32,
@@ -131,6 +131,9 @@ pub(super) fn of_service(catalog: &Catalog, service: &ServiceDefinition) -> Hash
 /// The bytes that are hashed for a view version.
 pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) -> Vec<u8> {
     let of_history = catalog.every_view_in(view.history);
+    // The form lists the stated time like a feature, so a checker finds all stored columns without knowing what it is.
+    let stated = view.stated_time().map(|column| Feature::new(column.clone(), DataType::Timestamp));
+    let features: Vec<Feature> = stated.into_iter().chain(view.features.iter().cloned()).collect();
     let form = ViewForm {
         project: &view.project,
         name: &view.name,
@@ -141,7 +144,7 @@ pub(in crate::meta) fn form_of_view(catalog: &Catalog, view: &ViewDefinition) ->
         created_time: view.created_time.as_ref(),
         ttl: view.ttl,
         naive_times_are_utc: view.naive_times_are_utc,
-        features: &view.features,
+        features: &features,
         history_since: of_history.map(|other| other.version).min().unwrap_or(view.version),
         sources: view.sources.as_ref(),
         retention: view.retention,

@@ -150,12 +150,12 @@ impl FeatureSkew {
 
 /// Says how late the rows of a view are, and what would end their skew. `is_own` is false if another project defines their times.
 fn late_rows(view: &ViewDefinition, is_own: bool, delays: Vec<i64>) -> Phrase {
-    let ViewDefinition { name, event_time, created_time, .. } = view;
+    let ViewDefinition { name, event_time, .. } = view;
     let (usual, covering) = usual_delay(delays);
     if view.derived().is_some() {
         return phrase!("late refreshes of `{name}` usually come {usual} after the time that they are for");
     }
-    let advice = match created_time {
+    let advice = match view.written_created_time() {
         _ if !is_own => {
             phrase!("so tell their owner, or create the training set with {mode}"; mode = Action::mode("served"))
         }

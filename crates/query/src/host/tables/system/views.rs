@@ -41,7 +41,7 @@ pub(super) const VIEWS: SystemTable = SystemTable {
                 &view.entity,
                 keys.collect::<Vec<_>>().join(", "),
                 &view.event_time,
-                view.created_time.as_ref(),
+                view.written_created_time(),
                 view.ttl,
                 view.retention,
                 view.features.len(),

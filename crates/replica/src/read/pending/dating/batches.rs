@@ -15,7 +15,10 @@ use super::{
     Dater, Sender, Sending,
     search::{HASHING, searched_views},
 };
-use crate::{Result, read::pending::stored_versions::event_ids};
+use crate::{
+    Result,
+    read::pending::stored_versions::{event_ids, stated_time},
+};
 
 /// So many rows of a key in memory are compared with an event time. If all are later, the row is sought like a sealed one.
 const COMPARED_ROWS: usize = 32;
@@ -87,14 +90,15 @@ impl BatchEvents {
         }
         let rows = || all_rows(&self.rows).zip(self.events.iter().copied());
         let doubts = rows().enumerate().filter_map(|(position, (row, event))| {
-            let ((sent, sender), created) = (sending(position), row.created_time?);
-            let is_overdue = created < sent;
-            let since = if dater.looks_dated(created, sent)
-                || (is_overdue && dater.is_delay(row.event_time, created))
-            {
-                None
-            } else {
-                Some((is_overdue || sender == Sender::Copy).then_some(created)?)
+            let (sent, sender) = sending(position);
+            let since = match row.created_time {
+                Some(created) if dater.looks_dated(created, sent) => None,
+                Some(created) if created < sent && dater.is_delay(row.event_time, created) => None,
+                Some(created) => Some((created < sent || sender == Sender::Copy).then_some(created)?),
+                None if !dater.view.can_be_live() || sender == Sender::Copy => return None,
+                None if sender == Sender::Repair => None,
+                // A live row only yields to a version that states a later time, so a view without such a column searches nothing.
+                None => Some(stated_time(self.rows.batch(), dater.schema, position)?),
             };
             let key = KeyRef { bucket: row.bucket, bytes: row.key };
             Some(DoubtedRow { key, event: event?, event_time: row.event_time, since })
@@ -131,9 +135,10 @@ fn stored_events(
     let Some(earliest) = doubts.iter().map(|doubt| doubt.event_time).min() else { return Ok(found) };
     let histories: Vec<_> =
         searched_views(&dater.replica.meta(), dater.view).map(|view| view.history).collect();
-    // With a delay, a version can count from its commit.
+    // With a delay or in a live view, a version can count from its commit.
+    let counts_commits = dater.delay.is_some() || dater.live_since().is_some();
     let last_known = |created: Option<TimestampUs>, committed: Option<TimestampUs>| {
-        created.max(dater.delay.and(committed))
+        created.max(committed.filter(|_| counts_commits))
     };
 
     // The runs in memory come first, so that none is missed if it is sealed meanwhile.

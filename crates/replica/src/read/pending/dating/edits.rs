@@ -54,6 +54,11 @@ impl Edits {
         self.actions.push((position, action));
     }
 
+    pub(super) fn leave_out(&mut self, position: i64) {
+        self.left_out += 1;
+        self.push(position, Action::LeaveOut);
+    }
+
     pub(super) fn sort(&mut self) {
         self.actions.sort_by_key(|(position, _)| *position);
     }

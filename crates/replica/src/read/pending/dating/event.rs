@@ -80,7 +80,7 @@ impl EventDating<'_> {
             match times.get(&row.event_time) {
                 Some((position, _)) if *position == row.position => {}
                 Some((_, Some(time))) => self.set_time(row, *time),
-                _ => self.leave_out(row),
+                _ => self.edits.leave_out(row.position),
             }
         }
     }
@@ -102,10 +102,16 @@ impl EventDating<'_> {
         };
         let is_of_id = self.has_unique_id
             && (row.values.is_some() || !(is_moving || row.sender == Sender::Copy || has_left()));
-        let rivals = match is_of_id {
+        let mut rivals: Vec<Version> = match is_of_id {
             true => self.versions_of_id(),
             false => self.versions.iter().filter(|it| it.event_time == row.event_time).copied().collect(),
         };
+        // A live version that states a later time than the row replaces it, as it would in history.
+        for rival in
+            rivals.iter_mut().filter(|it| it.is_arrival && row.stated.is_some() && it.stated > row.stated)
+        {
+            rival.origin = TimeOrigin::Stated;
+        }
         let left_at = rivals.last().filter(|last| self.has_unique_id && !is_of_id && last.values.is_none());
         let verdict = match (row.created, left_at) {
             (None, _) => Verdict::Own(row.sent),
@@ -124,7 +130,7 @@ impl EventDating<'_> {
             _ => true,
         });
         let Some(time) = time else {
-            self.leave_out(row);
+            self.edits.leave_out(row.position);
             return None;
         };
         self.set_time(row, time);
@@ -136,7 +142,8 @@ impl EventDating<'_> {
         }
         let counts_until = self.supersede(&rivals, row, (verdict, time), next_stated);
         let later = rivals.iter().find(|rival| !rival.is_held && rival.counts_from > counts_until);
-        self.edits.outranked += u64::from(later.is_some() && next_stated.is_none());
+        let is_outranked = later.is_some_and(|later| !(later.is_arrival && row.equals(later)));
+        self.edits.outranked += u64::from(is_outranked && next_stated.is_none());
         let is_repeat = matches!(verdict, Verdict::Repeat(_) | Verdict::Old(_));
         if is_of_id {
             self.delete_other_times(row, time, is_repeat);
@@ -233,7 +240,9 @@ impl EventDating<'_> {
         for tied in rivals.chunk_by(|one, next| one.counts_from == next.counts_from) {
             let version = tied[tied.len() - 1];
             let is_later = version.counts_from > time;
-            let has_mark = TimeOrigin::by_mark(version.counts_from) != TimeOrigin::Stated;
+            // An arrival needs no mark to show that the store has set it.
+            let has_mark =
+                version.is_arrival || TimeOrigin::by_mark(version.counts_from) != TimeOrigin::Stated;
             let is_superseded = match (verdict, version.origin) {
                 _ if version.counts_from == time => is_repair || row.sender == Sender::Copy,
                 _ if row.sender == Sender::Copy
@@ -301,11 +310,6 @@ impl EventDating<'_> {
         }
     }
 
-    fn leave_out(&mut self, row: &NewRow) {
-        self.edits.left_out += 1;
-        self.edits.push(row.position, Action::LeaveOut);
-    }
-
     /// Writes a copy of a row with other times. What goes with a row that counts from its commit does so, too.
     fn add_row(&mut self, row: &NewRow, event_time: TimestampUs, time: TimestampUs, is_deleted: bool) {
         let created = (row.created.is_some() || time > row.dated_time()).then_some(time);
@@ -325,10 +329,7 @@ impl EventDating<'_> {
         values: Option<u64>,
     ) {
         let position = self.versions.partition_point(|version| version.counts_from <= time);
-        self.versions.insert(
-            position,
-            Version { event_time, counts_from: time, origin, values, is_held: false, commit_time: None },
-        );
+        self.versions.insert(position, Version { event_time, origin, values, ..Version::at(time) });
         if self.versions.len() > MOST_VERSIONS {
             forget_middle(&mut self.versions, |version| (version.event_time, version.values.is_some()));
         }

@@ -14,7 +14,7 @@ use lineate_segment::{
 use lineate_types::{TimestampUs, ViewDefinition, limits};
 
 use super::{
-    Dater, Edits, NamedRows, Sending,
+    Dater, Edits, LONGEST_WRITE, NamedRows, Sender, Sending,
     search::{scan_runs, searched_views},
 };
 use crate::{
@@ -48,7 +48,9 @@ impl Dater<'_> {
     ) -> Result<Edits> {
         let mut edits = Edits::default();
         let Some(period) = period_of(segments) else { return Ok(edits) };
-        let stored = if self.has_unique_ids { Vec::new() } else { self.open_rivals(segments, period)? };
+        let stored =
+            if self.has_unique_ids { Vec::new() } else { self.open_rivals(segments, period, sending.1)? };
+        let orders_own_rows = self.may_order_own_rows(segments, sending);
         let mut stored_rows = 0;
         for rows in &stored {
             stored_rows += rows.statistics(&[])?.rows;
@@ -60,7 +62,7 @@ impl Dater<'_> {
             cancellation.check()?;
             let of_step = overlapping(segments, &buckets);
             let rivals: HistoryRuns = stored.iter().flat_map(|rows| rows.runs_in(&buckets)).collect();
-            if of_step.is_empty() || (rivals.is_empty() && !self.has_unique_ids) {
+            if of_step.is_empty() || (rivals.is_empty() && !self.has_unique_ids && !orders_own_rows) {
                 continue;
             }
             if of_step != open_segments {
@@ -68,11 +70,14 @@ impl Dater<'_> {
                 loaded.extend(open(self.replica, &of_step, PENDING)?);
                 open_segments = of_step;
             }
-            let keys = match (self.has_unique_ids, loaded_rows < stored_rows) {
+            let mut keys = match (self.has_unique_ids, loaded_rows < stored_rows) {
                 (true, _) => None,
                 (false, true) => colliding_keys(&loaded, &rivals, &buckets)?,
                 (false, false) => colliding_keys(&rivals, &loaded, &buckets)?,
             };
+            if orders_own_rows {
+                keys = keys.zip(keys_with_versions(&loaded, &buckets)?).map(|(one, other)| &one | &other);
+            }
             if keys.as_ref().is_none_or(|keys| !keys.is_empty()) {
                 self.date_keys(&loaded, buckets, keys.as_ref(), sending, &mut edits)?;
             }
@@ -81,20 +86,37 @@ impl Dater<'_> {
         Ok(edits)
     }
 
+    /// Whether a load can have live rows that only their stated times put in order. Their created times are empty, or were ahead when the
+    /// load began.
+    fn may_order_own_rows(&self, loaded: &[SegmentInfo], (sent, sender): Sending) -> bool {
+        let began = sent.saturating_sub(LONGEST_WRITE);
+        let may_be_live = |info: &SegmentInfo| info.created_times.is_none_or(|times| times.min > began);
+        self.schema.stated_time().is_some()
+            && (self.replaces_live_load(sender) || loaded.iter().any(may_be_live))
+    }
+
     /// Opens the stored and held rows of a period, without the segments that have no rival of a loaded row.
-    fn open_rivals(&self, loaded: &[SegmentInfo], period: TimeRange) -> Result<Vec<ViewRows>> {
+    fn open_rivals(
+        &self,
+        loaded: &[SegmentInfo],
+        period: TimeRange,
+        sender: Sender,
+    ) -> Result<Vec<ViewRows>> {
         // Rows that were known before all loaded ones are only earlier versions. They matter if a loaded time could pass for
         // one that the store has set.
         let (created, now) =
             (|| loaded.iter().filter_map(|info| info.created_times), self.replica.commands.now());
         let earliest = created().map(|times| times.min).fold(now, Ord::min);
         let may_look_dated = created().any(|times| self.believes_mark(times.max, now));
+        // A live row has no created time, but it can repair an earlier version, or state an earlier time than that.
+        let may_meet_earlier =
+            self.view.can_be_live() && (sender == Sender::Repair || self.schema.stated_time().is_some());
         let may_collide = |info: &SegmentInfo| {
             let Some(commits) = info.commit_times() else { return true };
             let is_replaced = commits.min == commits.max && self.replaced.contains(&commits.min);
             let is_earlier =
                 commits.max < earliest && info.created_times.is_none_or(|times| times.max < earliest);
-            !is_replaced && (may_look_dated || !is_earlier)
+            !is_replaced && (may_look_dated || may_meet_earlier || !is_earlier)
         };
         let views: Vec<ViewDefinition> = searched_views(&self.replica.meta(), self.view).cloned().collect();
         let open_view = |view: ViewDefinition| {
@@ -158,6 +180,12 @@ fn colliding_keys(
     }
     let Some(second) = LoadStep::read(larger, buckets, Some(keys.as_slice()))? else { return Ok(None) };
     Ok(Some(first.keys_colliding_with(&second).into_iter().map(|key| key.bytes.to_vec()).collect()))
+}
+
+/// The keys that have several rows with one event time. `None` if there are too many rows to tell.
+fn keys_with_versions(runs: &HistoryRuns, buckets: &Range<u16>) -> Result<Option<HashSet<Vec<u8>>>> {
+    let Some(step) = LoadStep::read(runs, buckets, None)? else { return Ok(None) };
+    Ok(Some(step.keys_with_repeated_times().into_iter().map(|key| key.bytes.to_vec()).collect()))
 }
 
 pub(super) fn period_of(segments: &[SegmentInfo]) -> Option<TimeRange> {

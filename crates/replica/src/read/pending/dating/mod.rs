@@ -1,11 +1,12 @@
 //! Gives each row that is about to be written the created time from which it counts. All routes do so here.
 //!
-//! `rule` decides for one row, and `event` for all rows of an event. `search` supplies the stored versions. `batches` and `loads` keep
-//! most rows from that search.
+//! `rule` decides for one row, and `event` for all rows of an event. `live` prepares those with an empty created time. `search` supplies
+//! the stored versions. `batches` and `loads` keep most rows from that search.
 
 mod batches;
 mod edits;
 mod event;
+mod live;
 mod loads;
 mod moved_ids;
 mod rule;
@@ -45,7 +46,7 @@ use self::{
     event::EventDating,
     rule::{NewRow, TimeOrigin, Version, time_of_late_change},
 };
-use super::stored_versions::created_time;
+use super::stored_versions::{created_time, stated_time};
 use crate::{
     Result,
     read::late_change_rule::{late_changes, readers_in_use},
@@ -231,6 +232,16 @@ impl<'a> Dater<'a> {
             && self.believes_mark(created, sent)
     }
 
+    /// Whether the rows take the place of a live load. They are then sent like copies, at the time of its commit.
+    fn replaces_live_load(&self, sender: Sender) -> bool {
+        sender == Sender::Copy && !self.replaced.is_empty()
+    }
+
+    /// The commit time of the view's first live write. Locks the rows.
+    fn live_since(&self) -> Option<TimestampUs> {
+        self.replica.rows().liveness(self.view)?.live_since
+    }
+
     /// Takes the rows for which `chosen` returns their position in the write and their sending.
     fn named_rows(
         &self,
@@ -240,16 +251,36 @@ impl<'a> Dater<'a> {
         let event_times = rows.column(self.schema.event_time()).as_primitive::<TimestampMicrosecondType>();
         let times = if self.has_unique_ids { VersionTimes::Any } else { VersionTimes::Same };
         let names = event_names(self.view, self.schema, rows, times)?;
-        let mut named = NamedRows::new();
+        let (mut named, now) = (NamedRows::new(), self.replica.commands.now());
         for (row, (name, values)) in names.into_iter().zip(value_hashes(self.schema, rows)?).enumerate() {
             let Some((name, (position, (sent, sender)))) = name.zip(chosen(row)) else { continue };
             let event_time = TimestampUs(event_times.value(row));
             let created = created_time(rows, self.schema, row);
             let has_delay = created.is_some_and(|time| self.is_delay(event_time, time));
             let looks_dated = !has_delay && created.is_some_and(|time| self.looks_dated(time, sent));
+            let is_live = created.is_none() && self.view.can_be_live();
+            let sent = if is_live { sent.max(now) } else { sent };
+            let stated = stated_time(rows, self.schema, row);
+            let is_ordered = match sender {
+                // These send no old rows.
+                Sender::Upsert | Sender::Table => false,
+                Sender::Copy => self.replaces_live_load(sender) && created == Some(sent),
+                _ => is_live,
+            };
             named.push((
                 name,
-                NewRow { position, event_time, created, has_delay, values, sent, sender, looks_dated },
+                NewRow {
+                    position,
+                    event_time,
+                    created,
+                    stated,
+                    is_ordered,
+                    has_delay,
+                    values,
+                    sent,
+                    sender,
+                    looks_dated,
+                },
             ));
         }
         Ok(named)
@@ -262,11 +293,12 @@ impl<'a> Dater<'a> {
         let found = stored_versions(self.replica, self.view, &held, &events)?;
         let late_changes = late_changes(&self.replica.meta(), self.view, self.view.revision);
         let clock = self.replica.commands.clock_corrections();
+        let live_since = self.live_since().map(|commit_time| clock.time_of(commit_time));
         rows.sort_by(|one, other| (&one.0, one.1.position).cmp(&(&other.0, other.1.position)));
         self.forget_shown_times(&mut rows, &found, &clock, edits);
         let mut versions: HashMap<EventName, Vec<Version>> = found
             .into_iter()
-            .map(|(name, stored)| (name, self.as_versions(stored, &late_changes, &clock)))
+            .map(|(name, stored)| (name, self.as_versions(stored, &late_changes, live_since, &clock)))
             .collect();
 
         // If the write deletes an event and adds a row with its key and id, that row is a change.
@@ -283,6 +315,8 @@ impl<'a> Dater<'a> {
                     own.push(Version {
                         event_time: row.event_time,
                         origin: TimeOrigin::Replaced,
+                        stated: None,
+                        is_arrival: false,
                         values: None,
                         ..left
                     });
@@ -293,6 +327,9 @@ impl<'a> Dater<'a> {
         for named in rows.chunk_by(|(one, _), (next, _)| one == next) {
             let mut of_event: Vec<NewRow> = named.iter().map(|(_, row)| *row).collect();
             let versions = versions.remove(&named[0].0).unwrap_or_default();
+            if self.view.can_be_live() {
+                live::prepare(&mut of_event, &versions, self.delay.is_some(), edits);
+            }
             EventDating { versions, last_row: None, has_unique_id: self.has_unique_ids, edits }
                 .date(&mut of_event);
         }
@@ -304,6 +341,7 @@ impl<'a> Dater<'a> {
         &self,
         mut stored: Vec<StoredVersion>,
         late: &LateChanges,
+        live_since: Option<TimestampUs>,
         clock: &ClockCorrections,
     ) -> Vec<Version> {
         let first_write = stored.iter().map(|version| (version.rank.commit_time, version.rank.ordinal)).min();
@@ -338,7 +376,8 @@ impl<'a> Dater<'a> {
             let are_late =
                 late.rule().map(|rule| rule.are_late(&tied.iter().map(tied_row).collect::<Vec<_>>()));
             let mut replaced_at = TimestampUs::MAX;
-            for (position, &StoredVersion { rank, values, is_held, .. }) in tied.iter().enumerate().rev() {
+            for (position, version) in tied.iter().enumerate().rev() {
+                let StoredVersion { rank, values, is_held, .. } = *version;
                 let mut counts_from = ranks_at(rank);
                 if !is_held && are_late.as_ref().is_some_and(|all| all[position]) {
                     counts_from = counts_from
@@ -351,6 +390,8 @@ impl<'a> Dater<'a> {
                     event_time: rank.event_time,
                     counts_from,
                     origin,
+                    stated: self.ordering_time(version, counts_from, first_write),
+                    is_arrival: self.is_arrival(version, live_since, clock),
                     values,
                     is_held,
                     commit_time: Some(rank.commit_time),
@@ -360,9 +401,50 @@ impl<'a> Dater<'a> {
         for version in versions.iter_mut().filter(|version| version.origin != TimeOrigin::Delay) {
             version.origin = origins.get(&version.counts_from).copied().unwrap_or(version.origin);
         }
+        for version in versions.iter_mut().filter(|version| version.is_arrival) {
+            version.origin = if self.delay.is_some() { TimeOrigin::Delay } else { TimeOrigin::Replaced };
+        }
         versions.reverse();
         versions.sort_by_key(|version| version.counts_from);
         versions
+    }
+
+    /// Whether a version counts from an arrival. A copy or a repair states the arrival of the row that it stands for. Such a time needs
+    /// no mark, since a live row can state no other time that has passed.
+    fn is_arrival(
+        &self,
+        version: &StoredVersion,
+        live_since: Option<TimestampUs>,
+        clock: &ClockCorrections,
+    ) -> bool {
+        let StoredVersion { rank, stated, .. } = version;
+        let Some(created) = rank.created_time else { return self.view.can_be_live() };
+        self.view.can_be_live()
+            && live_since.is_some_and(|since| (since..clock.time_of(rank.commit_time)).contains(&created))
+            && !self.has_delay(rank)
+            && *stated != Some(created)
+    }
+
+    /// The time that orders a version among live ones, if the view has a stated time.
+    fn ordering_time(
+        &self,
+        version: &StoredVersion,
+        counts_from: TimestampUs,
+        first_write: Option<(TimestampUs, i64)>,
+    ) -> Option<TimestampUs> {
+        self.schema.stated_time()?;
+        let Some(stated) = version.stated else { return Some(counts_from) };
+
+        // Earlier revisions have only one column, so the copy of a change that the store has dated has lost the time that it had stated.
+        let Rank { commit_time, ordinal, .. } = version.rank;
+        let is_copy = || {
+            let meta = self.replica.meta();
+            let load = meta.loads_between(self.view.history, commit_time, commit_time).next();
+            load.is_some_and(|(_, load)| load.kind().is_copy())
+        };
+        let is_lost =
+            self.looks_dated(stated, stated) && first_write != Some((commit_time, ordinal)) && is_copy();
+        Some(if is_lost { TimestampUs::MIN } else { stated })
     }
 
     /// `first_write` is the commit time and the ordinal of the event's first version, even if that was withdrawn.

@@ -49,6 +49,10 @@ pub(super) struct Version {
     pub(super) event_time: TimestampUs,
     pub(super) counts_from: TimestampUs,
     pub(super) origin: TimeOrigin,
+    /// The time that orders it among live versions. `None` if the view names no column for that.
+    pub(super) stated: Option<TimestampUs>,
+    /// Whether it counts from its arrival in a live view, or from that of a row which it stands for.
+    pub(super) is_arrival: bool,
     /// The hash of its features. `None` for a deletion.
     pub(super) values: Option<u64>,
     pub(super) is_held: bool,
@@ -64,6 +68,10 @@ pub(super) struct NewRow {
     pub(super) event_time: TimestampUs,
     /// The created time that it states or that its delay gives it.
     pub(super) created: Option<TimestampUs>,
+    /// Its value in the column that its view names as the created time, if that is kept beside it.
+    pub(super) stated: Option<TimestampUs>,
+    /// Whether it counts from an arrival, and is left out if another version states a later time.
+    pub(super) is_ordered: bool,
     pub(super) has_delay: bool,
     pub(super) values: Option<u64>,
     pub(super) sent: TimestampUs,
@@ -107,6 +115,22 @@ impl TimeOrigin {
     }
 }
 
+impl Version {
+    /// A deletion that states a time, and is not stored.
+    pub(super) const fn at(counts_from: TimestampUs) -> Self {
+        Self {
+            event_time: TimestampUs::MIN,
+            counts_from,
+            origin: TimeOrigin::Stated,
+            stated: None,
+            is_arrival: false,
+            values: None,
+            is_held: false,
+            commit_time: None,
+        }
+    }
+}
+
 impl NewRow {
     pub(super) fn equals(&self, version: &Version) -> bool {
         self.values == version.values && (self.values.is_none() || self.event_time == version.event_time)
@@ -132,7 +156,9 @@ pub(super) fn decide(versions: &[Version], row: &NewRow, own: TimestampUs) -> Ve
     let was_unmarked =
         TimeOrigin::by_mark(own) != TimeOrigin::Stated && !row.has_delay && has_version_at(unmarked);
     let own = if (row.looks_dated || was_unmarked) && !has_version_at(own) { unmarked } else { own };
-    if row.sender == Sender::Repair {
+    // So does history that has come late, if it comes again with its own time.
+    let is_late_history = versions.iter().all(|version| version.is_arrival && row.equals(version));
+    if row.sender == Sender::Repair || is_late_history {
         return Verdict::Own(own);
     }
 
@@ -185,20 +211,14 @@ pub fn time_of_change(
     sent: TimestampUs,
     sender: Sender,
 ) -> TimestampUs {
-    let event_time = TimestampUs::MIN;
-    let version = Version {
-        event_time,
-        counts_from: replaced,
-        origin: TimeOrigin::Stated,
-        values: None,
-        is_held: false,
-        commit_time: None,
-    };
+    let version = Version::at(replaced);
     let created = Some(own);
     let row = NewRow {
         position: 0,
-        event_time,
+        event_time: version.event_time,
         created,
+        stated: None,
+        is_ordered: false,
         has_delay,
         values: Some(0),
         sent,

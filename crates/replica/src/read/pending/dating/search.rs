@@ -29,7 +29,7 @@ use crate::{
     Result,
     read::{
         HistoryRuns, ViewRows, WantedRows,
-        pending::stored_versions::{event_ids, ranks_of, schema_of_ids},
+        pending::stored_versions::{event_ids, ranks_of, schema_of_ids, stated_time},
     },
     replica::Replica,
 };
@@ -63,6 +63,8 @@ pub enum VersionTimes {
 pub struct StoredVersion {
     /// Its rank.
     pub rank: Rank,
+    /// See [`ViewDefinition::stated_time`].
+    pub stated: Option<TimestampUs>,
     /// See [`value_hashes`].
     pub values: Option<u64>,
     /// Whether its write was withdrawn.
@@ -137,12 +139,19 @@ pub fn stored_versions(
             let ranks = ranks_of(rows, &searched_schema);
             let rows = if is_held { &as_rows_of(replica, view, searched, rows)? } else { rows };
             let names = event_names(view, &schema, rows, times)?;
-            for ((name, values), rank) in names.into_iter().zip(value_hashes(&schema, rows)?).zip(ranks) {
+            let found_rows = names.into_iter().zip(value_hashes(&schema, rows)?).zip(ranks);
+            for (row, ((name, values), rank)) in found_rows.enumerate() {
                 let Some(name) = name.filter(|name| events.contains(name)) else { continue };
                 // Among held rows, a deletion only says that its row is no longer held.
                 let is_withdrawn =
                     (is_held && values.is_none()) || stored.withdrawals().has(rank.commit_time);
-                let version = StoredVersion { rank, values, is_withdrawn, is_held };
+                let version = StoredVersion {
+                    rank,
+                    stated: stated_time(rows, &schema, row),
+                    values,
+                    is_withdrawn,
+                    is_held,
+                };
                 add_version(found.entry(name).or_default(), version);
             }
             Ok(())
@@ -202,6 +211,7 @@ pub(super) fn as_rows_of(
         rows.columns()[..=held_schema.event_time()].iter().map(Some).collect();
     sources
         .extend(schema.created_time().map(|_| held_schema.created_time().map(|column| rows.column(column))));
+    sources.extend(schema.stated_time().map(|_| held_schema.stated_time().map(|column| rows.column(column))));
     sources.extend(view.features.iter().map(held_column));
     sources.push(Some(rows.column(held_schema.deleted())));
     let columns = sources.into_iter().zip(schema.arrow().fields()).map(|(source, field)| {

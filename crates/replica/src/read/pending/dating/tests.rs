@@ -27,6 +27,8 @@ impl Store {
             position,
             event_time: TimestampUs(event_time),
             created: Some(TimestampUs(stated)),
+            stated: None,
+            is_ordered: false,
             has_delay: false,
             values,
             sent: TimestampUs(sent),
@@ -53,14 +55,7 @@ impl Store {
             for (event_time, counts_from, values) in written {
                 let origin =
                     if self.rows.is_empty() { TimeOrigin::Stated } else { TimeOrigin::by_mark(counts_from) };
-                self.rows.push(Version {
-                    event_time,
-                    counts_from,
-                    origin,
-                    values,
-                    is_held: false,
-                    commit_time: None,
-                });
+                self.rows.push(Version { event_time, origin, values, ..Version::at(counts_from) });
             }
         }
         edits
