@@ -21,6 +21,8 @@ use crate::{
 pub struct Snapshot {
     replica: Replica,
     at: TimestampUs,
+    /// See [`Self::without_events_before`].
+    earliest: TimestampUs,
     /// Compaction waits a little for it.
     _reading: LongRead,
 }
@@ -31,7 +33,18 @@ pub type HistoryRuns = Vec<Arc<dyn RowSource>>;
 impl Snapshot {
     /// All streamed rows up to `at` must already be sealed.
     pub fn new(replica: Replica, at: TimestampUs) -> Self {
-        Self { _reading: replica.long_reads.begin(), replica, at }
+        Self { _reading: replica.long_reads.begin(), replica, at, earliest: TimestampUs::MIN }
+    }
+
+    /// Leaves out the segments whose rows all have an earlier event time. The others can still have such rows.
+    #[must_use]
+    pub fn without_events_before(self, earliest: TimestampUs) -> Self {
+        Self { earliest, ..self }
+    }
+
+    /// The least event time of which it has all rows.
+    pub fn earliest(&self) -> TimestampUs {
+        self.earliest
     }
 
     /// The commit time of the snapshot, inclusive.
@@ -142,6 +155,7 @@ impl Snapshot {
             info.first_bucket.0 < buckets.end
                 && info.last_bucket.0 >= buckets.start
                 && info.event_times.min <= latest
+                && info.event_times.max >= self.earliest
                 // A segment without commit times is damaged. It is included, so that opening it returns the error.
                 && info.commit_times().is_none_or(|times| times.min <= self.at)
         };
