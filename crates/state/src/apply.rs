@@ -247,7 +247,7 @@ fn link_write(
             parts.rows().link(at, write.agent, part, slice.clone(), streamed)?;
             parts.linked(at, part, slice);
         }
-        if let Some(timing) = part.timing.filter(|_| rows > 0) {
+        if let Some(timing) = part.timing.filter(|timing| timing.is_noted(rows > 0)) {
             parts.rows().note_timing(part.view, timing, at.commit_time, batch);
         }
     }
@@ -579,9 +579,9 @@ fn load_all(
     let mut timings = Vec::new();
     for load in &loads {
         parts.rows().check_timing(load.view, load.timing)?;
-        // A job can run before its data is ready. Its load without rows is not the first write.
         let has_rows = load.segments.iter().any(|segment| segment.rows > 0);
-        timings.extend(load.timing.filter(|_| has_rows).map(|timing| (load.view, timing)));
+        timings
+            .extend(load.timing.filter(|timing| timing.is_noted(has_rows)).map(|timing| (load.view, timing)));
     }
     let mut meta = parts.meta();
     let loaded = meta.load_files(at, agent, loads, position, batch)?;

@@ -36,6 +36,7 @@ PROPERTIES = {
     "dates_late_changes": 6,
     "ranks_undated_rows_by_commit": 6,
     "moves_corrected_events": 6,
+    "counts_live_rows_from_arrival": 8,
     "skips_deleted_events": 8,
 }
 

@@ -53,7 +53,7 @@ KNOWN_SINCE = {
 # The newest rules for training sets that this script knows, and how many fields of a view.
 CONTRACT, VIEW_FIELDS = 2, 18
 # The newest revision of definitions that it knows.
-REVISION = 7
+REVISION = 8
 # The units of a delay, in microseconds.
 UNITS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000, "ms": 1000, "us": 1}
 # Later than all times, and earlier.
@@ -338,7 +338,9 @@ def with_late_changes(evidence: Evidence, view: list, rows: pa.Table, revision: 
     source = (optional(view, 11) or {}).get(view[6], "")
     delay = re.fullmatch(rf"{view[5]} \+ ((\d+[a-z]+)+)", source)
     kind, details = optional(view, 13) or (0, [[]])
-    if has_property(revision, "dates_late_changes") and delay and kind == 0 and not optional(view, 15):
+    # In a view that can be live, writers date every change.
+    can_be_live = has_property(optional(view, 17) or 1, "counts_live_rows_from_arrival")
+    if has_property(revision, "dates_late_changes") and not can_be_live and delay and kind == 0 and not optional(view, 15):
         identifying = [*(key for key, _ in view[4]), *details[0]]
         ids = {f"id{place}": windows.comparable(windows.plain(rows[name])) for place, name in enumerate(identifying)}
         times = {name: rows[column].cast(pa.int64()) for name, column in [("event", view[5]), ("created", view[6]), ("committed", "__commit_time")]}

@@ -18,6 +18,7 @@ mod hot_table;
 mod late_events;
 mod ledger_files;
 mod levels;
+mod live_views;
 mod lost_files;
 mod lost_segments;
 mod membership;

@@ -20,3 +20,11 @@ pub enum WriteTiming {
     #[n(3)]
     Afresh,
 }
+
+impl WriteTiming {
+    /// Whether the state notes a write with this timing. A job can run before its data is ready, so a write without rows is not the
+    /// first one. But a live write is one even if rules hold all its rows.
+    pub(crate) fn is_noted(self, has_rows: bool) -> bool {
+        has_rows || self == Self::Live
+    }
+}

@@ -49,7 +49,7 @@ impl Rows {
         }
     }
 
-    /// Notes a write that was checked, and has rows.
+    /// Notes a write that was checked.
     pub(crate) fn note_timing(
         &mut self,
         view: ViewId,

@@ -16,6 +16,7 @@ mod inputs;
 mod keyed_sessions;
 mod ledger_files;
 mod levels;
+mod liveness;
 mod load_kinds;
 mod loads;
 mod monitors;

@@ -121,7 +121,7 @@ impl Resolved {
         let mut aggregates =
             self.views.iter().filter_map(ViewDefinition::aggregates).flat_map(|of_view| &of_view.features);
         let mut schedules = self.views.iter().filter_map(|view| view.derived()?.schedule);
-        if self.fills.is_some() {
+        if self.fills.is_some() || watches.clone().any(Watch::has_counts_from) {
             return Level::V0_20;
         }
         if watches.clone().any(Watch::limits_drift) {

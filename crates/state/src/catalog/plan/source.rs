@@ -177,7 +177,7 @@ impl Planner<'_> {
 }
 
 fn check_view(view: &ViewDefinition, source: &Source, states_known: bool) -> Result<(), Phrase> {
-    if states_known && view.created_time.is_none() {
+    if states_known && !view.states_created_time() {
         return Err(phrase!(
             "`known` sets the created time of rows, so the view needs one; add {created}";
             created = Action::define("created_time", "known_at")
