@@ -343,11 +343,10 @@ pub(super) fn filled_before_use(from: &ViewDefinition, view: &ViewDefinition) ->
     }
 }
 
-/// If a view gets a created time or has a delay, says what that means for rows that are copied from the version before it.
+/// If a view gets a column with created times, says what that means for rows that are copied from the version before it.
 pub(super) fn times_of_filled_rows(present: &ViewDefinition, view: &ViewDefinition) -> String {
     if view.known_after().is_some() {
-        return "; until then, corrections of those rows reach earlier labels unless they state `known_at`"
-            .to_owned();
+        return String::new();
     }
     let is_new = present.created_time.is_none();
     let Some(created) = view.written_created_time().filter(|_| is_new) else { return String::new() };

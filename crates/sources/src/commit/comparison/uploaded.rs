@@ -283,7 +283,8 @@ fn has_ids(view: &ViewDefinition) -> bool {
 }
 
 fn check_comparable(view: &ViewDefinition) -> Result<()> {
-    if has_ids(view) || view.known_after().is_some() || is_timed_by_source(view) {
+    let states_delay = view.known_after().is_some() && view.states_created_time();
+    if has_ids(view) || states_delay || is_timed_by_source(view) {
         let why = phrase!(
             "{view} has an `identity` or derives its times, so uploaded files cannot be compared with it; load them with \
              {ingest}, or give it a source with `changes: mirror`";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{CountsFrom, DurationUs, FileOptions, KnownAfter, Name, Past, ViewDefinition};
+use lineate_types::{CountsFrom, FileOptions, KnownAfter, Name, Past, ViewDefinition};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Accept, Aggregate, Feature, Files, Identity, QueryPlan, Refresh, Source};
@@ -170,8 +170,6 @@ pub enum CreatedTime {
 impl CreatedTime {
     /// The column of a created time that follows from the event time.
     pub(in crate::catalog) const KNOWN_AT: &str = "known_at";
-    /// The delay of a view that states no created time.
-    pub(in crate::catalog) const NO_DELAY: KnownAfter = KnownAfter::Duration(DurationUs(0));
 
     /// The column of the created time of a view that states none. It is `known_at`, with a number if the data has such a column: that
     /// can mean anything, so it does not date the rows unless the view says so.

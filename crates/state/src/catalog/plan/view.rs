@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_types::{
     Action, DataType, DurationUs, Feature, KeyColumn, Name, NodeKind, Phrase, Problem, Revision,
-    ViewDefinition, limits, phrase,
+    ViewDefinition, limits, phrase, prediction_log,
 };
 
 use super::{
@@ -16,6 +16,7 @@ use crate::{
     catalog::{
         Catalog, aggregates,
         authored::{self, CreatedTime},
+        export::is_defined_by_store,
         history,
         renames::Takeovers,
         retention,
@@ -248,12 +249,15 @@ impl Planner<'_> {
         {
             view.revision = awaited.revision;
         }
-        let has_event_times = !awaited.unwrap_or(&view).is_timeless();
+        let takes_default = match awaited {
+            Some(awaited) => awaited.created_time.is_some(),
+            None => !view.is_timeless() && !records_own_times(&view),
+        };
 
         // The default is a delay of zero. Live rows need its column, to leave it empty.
-        if view.revision.counts_live_rows_from_arrival() && has_event_times && view.created_time.is_none() {
+        if view.revision.counts_live_rows_from_arrival() && takes_default && view.created_time.is_none() {
             let column = CreatedTime::default_column(&view);
-            let source = ViewDefinition::after(&view.event_time, CreatedTime::NO_DELAY);
+            let source = ViewDefinition::default_delay(&view.event_time);
             view.sources.get_or_insert_default().insert(column.clone(), source);
             view.created_time = Some(column);
         }
@@ -301,6 +305,12 @@ impl Planner<'_> {
 pub(super) fn duration(what: &str, text: Option<&str>) -> Result<Option<DurationUs>, Error> {
     let duration = text.map(str::parse::<DurationUs>).transpose();
     duration.map_err(|cause| Error::Invalid(format!("{what}: {cause}")))
+}
+
+/// Whether a view records what has happened in the store: rejected messages, results of checks, or predictions. Its rows count from
+/// their own times, so it needs no created time, and never becomes live.
+fn records_own_times(view: &ViewDefinition) -> bool {
+    is_defined_by_store(view) || prediction_log::service_column(view).is_some()
 }
 
 /// The column of the created time. If it follows from the event time, that becomes its source.
