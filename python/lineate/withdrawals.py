@@ -13,9 +13,6 @@ from ._times import Time, from_us
 from .errors import ConflictError
 from .plan import is_confirmed
 
-_REFRESHES = {"refresh_for", "refresh_again", "refresh_outdated_of"}
-"""The actions that compute a refresh again."""
-
 
 @dataclass(frozen=True)
 class PossiblyAffected:
@@ -46,7 +43,8 @@ class Withdrawal:
     models: list[str]
     """The models that learned from them."""
     computed: dict[str, str]
-    """The loads that were computed from them and stay, each with the command that withdraws it."""
+    """The loads that were computed from them and stay, each with the command that withdraws it. A plan also has those
+    that would be computed again, with an empty command."""
     possibly_affected: list[PossiblyAffected] = field(default_factory=list)
     """The entries of these lists that are only possibly affected. The others are affected."""
     incomplete: str | None = None
@@ -75,12 +73,13 @@ class Withdrawal:
             "read by": self.services,
             "training sets": self.datasets,
             "models": self.models,
-            "computed loads, which stay": [f"{load} ({self._advice(load)})" for load in self.computed],
+            "loads that will be computed again": [load for load, command in self.computed.items() if not command],
+            "computed loads, which stay": [
+                f"{load} ({self._advice(load)})" for load, command in self.computed.items() if command
+            ],
             "only possibly affected": [one.node for one in self.possibly_affected],
             "not complete": [self.incomplete] if self.incomplete else [],
         }
-        if any(step.name in _REFRESHES for steps in self._steps.values() for step in steps):
-            lists["to replace all refreshes among them"] = ["`store.refresh_outdated()`"]
         first = f"{'withdrawn' if self.at else 'to be withdrawn'}: {self.title}, {self.rows:,} rows"
         return "\n".join([first, *(f"  {what}: {', '.join(names)}" for what, names in lists.items() if names)])
 
@@ -108,14 +107,15 @@ def withdraw(
     if file is not None:
         request.node += f"#{file}"
     report = _send(client, request)
-    if not plan and not report.already_withdrawn:
+    # An earlier call may have ended after its withdrawal, and before it had computed everything again.
+    if not plan and (not report.already_withdrawn or report.computed):
         _confirm(report, yes=yes)
         request.plan = False
         if report.HasField("until_us"):
             request.until_us = report.until_us
         report = _send(client, request)
-    # The result says this itself.
-    warn([notice for notice in report.notices if notice.code != "outdated_refreshes"])
+    # Computing again is a part of the call, and so no warning.
+    warn([notice for notice in report.notices if notice.code != "computed_again"])
     return Withdrawal.of(report)
 
 

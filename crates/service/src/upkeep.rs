@@ -15,8 +15,11 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    App, WeakApp, admin::comparison, checks, erasure::sweeps::sweep_and_finish,
-    writes::refreshes::refresh_due_views,
+    App, WeakApp,
+    admin::comparison,
+    checks,
+    erasure::sweeps::sweep_and_finish,
+    writes::{refreshes::refresh_due_views, withdrawals::follow_withdrawals},
 };
 
 /// How often to note how far the log is committed.
@@ -50,6 +53,7 @@ pub fn start(app: &App) {
     // An embedded store is open for one command, which may only read.
     if !app.is_embedded() {
         spawn_work(app, refresh_on_schedules(app.downgrade(), app.stop().clone()));
+        spawn_work(app, finish_withdrawals(app.downgrade(), app.stop().clone()));
         spawn_work(app, check_on_schedules(app.downgrade(), app.stop().clone()));
     }
     if app.network().is_none() {
@@ -181,6 +185,14 @@ async fn refresh_on_schedules(app: WeakApp, stop: CancellationToken) {
         let Some(app) = app.upgrade() else { return };
         let may_have_more = stop.run_until_cancelled(refresh_due_views(&app)).await == Some(true);
         pause = if may_have_more { Duration::ZERO } else { REFRESH_PAUSE };
+    }
+}
+
+/// Computes again what was made from withdrawn rows, if a request or an earlier leader has not got to it.
+async fn finish_withdrawals(app: WeakApp, stop: CancellationToken) {
+    while stop.run_until_cancelled(sleep(REFRESH_PAUSE)).await.is_some() {
+        let Some(app) = app.upgrade() else { return };
+        stop.run_until_cancelled(follow_withdrawals(&app)).await;
     }
 }
 

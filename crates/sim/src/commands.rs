@@ -155,6 +155,7 @@ fn load(view: ViewId, rows: &[Row], number: u64) -> Option<Work> {
         restates: None,
         kind: None,
         timing: None,
+        backfill: None,
         copies: None,
     };
     Some(Work { command: Command::Load(load), files: vec![file] })

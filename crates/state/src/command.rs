@@ -1,6 +1,7 @@
 //! The commands and replies of a store (`docs/formats/command.md`).
 
 mod advance;
+mod backfill;
 mod copies;
 mod dataset;
 mod gate;
@@ -31,6 +32,7 @@ use minicbor::{
 use crate::{RunNumber, access::AccessChange, catalog::Resolved, level::RaiseLevel};
 
 pub use advance::{Advance, RefreshChange, RefreshPosition, ViewPosition};
+pub use backfill::Backfill;
 pub use copies::CopiedRows;
 pub use dataset::{ColumnDraft, CreateDataset, FileDraft, ViewMatches};
 pub use gate::{ApproveFor, Evaluate, PromoteThroughGate};
@@ -583,6 +585,9 @@ pub struct Load {
     /// From when its rows count. Since level 20.
     #[n(10)]
     pub timing: Option<WriteTiming>,
+    /// What it sets, if it fills values. Since level 20.
+    #[n(11)]
+    pub backfill: Option<Backfill>,
 }
 
 impl Load {

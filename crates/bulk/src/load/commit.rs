@@ -10,7 +10,7 @@ use lineate_replica::{CommandTexts, Error, Replica, Result, api::Answered};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
     LoadId,
-    command::{Command, Load, LoadKind, SourceDraft, Withdraw, WithdrawalKind, WithdrawnRows},
+    command::{Backfill, Command, Load, LoadKind, SourceDraft, Withdraw, WithdrawalKind, WithdrawnRows},
     level::Level,
 };
 use lineate_types::{Hash, Principal, SessionPosition};
@@ -41,6 +41,8 @@ pub struct StagedLoad {
     pub run: Option<Hash>,
     /// Whether the request has said `past: restate`.
     pub restates: bool,
+    /// What it sets, if it fills values.
+    pub backfill: Option<Backfill>,
 }
 
 /// A file of a load. It is a [`SourceDraft`] with its path instead of commitments.
@@ -64,6 +66,7 @@ pub struct StagedFile {
 }
 
 /// Rows to withdraw.
+#[derive(Clone)]
 pub struct StagedWithdrawal {
     /// The rows.
     pub rows: WithdrawnRows,
@@ -174,12 +177,12 @@ impl LoadCommit {
 impl StagedLoad {
     /// A load whose record names no files.
     pub const fn without_files(rows: WrittenRows, kind: LoadKind) -> Self {
-        Self { rows, kind, files: Vec::new(), again: false, run: None, restates: false }
+        Self { rows, kind, files: Vec::new(), again: false, run: None, restates: false, backfill: None }
     }
 
     /// Its part of the command, of whose loads it is number `load`.
     fn into_load(self, load: usize, commitments: &Commitments, states_kind: bool) -> Load {
-        let Self { rows, kind, files, again, run, restates } = self;
+        let Self { rows, kind, files, again, run, restates, backfill } = self;
         let sources = files.into_iter().enumerate().map(|(file, staged)| SourceDraft {
             physical: staged.physical,
             bytes: staged.bytes,
@@ -203,6 +206,7 @@ impl StagedLoad {
             restates: restates.then_some(true),
             kind: states_kind.then_some(kind),
             timing: rows.timing,
+            backfill: backfill.filter(|_| states_kind),
         }
     }
 }

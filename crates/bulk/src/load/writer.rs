@@ -1,7 +1,7 @@
 //! Writes the rows of a load to segments: those of its view, of the copies by second keys, and of the view with its held rows.
 
 use arrow::buffer::BooleanBuffer;
-use lineate_replica::{Replica, Result, timing::stated_timing};
+use lineate_replica::{Replica, Result, read::LaterFeatures, timing::stated_timing};
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
 use lineate_state::command::{CopiedRows, WriteTiming};
 use lineate_storage::blob::Lease;
@@ -91,7 +91,10 @@ impl<'a> LoadWriter<'a> {
             history: view.history,
             schema: ViewSchema::of(view),
         };
-        let target = target_of(view);
+        // A row that replaces a stored one keeps the values of features that this version lacks, so its segment needs their columns.
+        let later = LaterFeatures::of(replica, view).filter(|_| writes_copies);
+        let target = target_of(later.as_ref().map_or(view, LaterFeatures::newest));
+        let schema = ViewSchema::of(view);
         let copy_targets: Vec<Target<'_>> = copies.iter().map(target_of).collect();
         let side_view = policy.rules.side_view().cloned();
         let (pooled, side) = with_side_rows(&blobs, side_view.as_ref(), |take_side| {
@@ -107,8 +110,15 @@ impl<'a> LoadWriter<'a> {
                     let ranges = RangeWriter::new(pool, &target.schema).with_copies(copy_writers.collect());
                     let slicer = ranges.slicer();
                     let writer = RowWriter::new(view, ranges, take_side, erased.as_ref(), &policy.rules);
-                    let preparer =
-                        RowPreparer::new(replica, view, &target.schema, slicer, erased.as_ref(), policy)?;
+                    let preparer = RowPreparer::new(
+                        replica,
+                        view,
+                        &schema,
+                        later.as_ref(),
+                        slicer,
+                        erased.as_ref(),
+                        policy,
+                    )?;
                     let mut sink = LoadSink { preparer, writer };
                     let produced = produce(&mut sink)?;
                     let replaced = sink.writer.finish(on_segment)?;

@@ -372,19 +372,38 @@ def known_rows(dataset: dict, labels: pa.Table, view: list, keys: list, rows: pa
     same = " AND ".join(f"labels.{quoted(column)} = newest.{quoted(key)}" for key, column in keys)
     ranks_by_commit = has_property(revision(view), "ranks_undated_events_by_commit") if optional(view, 13) else has_property(revision(view), "ranks_undated_rows_by_commit") and not optional(view, 15)
     order = "coalesce(created, committed)" if ranks_by_commit else "created NULLS FIRST"
+    # A deletion hides its key, unless the rows are events. Then it hides its own event, and the latest of the others counts.
+    kind, details = optional(view, 13) or (None, [[]])
+    has_events = kind == 0 and has_property(revision(view), "skips_deleted_events")
+    ids = [f"__id{place}" for place in range(len(details[0]))] if has_events else []
+    for name, column in zip(ids, details[0] if ids else []):
+        rows = rows.append_column(name, windows.comparable(windows.plain(rows[column])))
+    lacks_id = " OR ".join(["false", *(f"{name} IS NULL" for name in ids)])
+    same_event = ", ".join(["__label", "event", *ids, f"CASE WHEN {lacks_id} THEN __row END"])
+    same_key = " AND ".join(f"labels.{quoted(column)} = ranked.{quoted(key)}" for key, column in keys)
     with duckdb.connect() as db:
         db.register("labels", numbered(labels, "__label"))
         db.register("history", numbered(rows, "__row"))
         found = db.sql(f"""
             WITH ranked AS (
-                SELECT {names}, __row, __deleted, {quoted(view[5])} AS event, {created} AS created, __commit_time AS committed,
+                SELECT {", ".join([names, *ids])}, __row, __deleted, {quoted(view[5])} AS event, {created} AS created, __commit_time AS committed,
                     {KNOWN_SINCE[mode_of(dataset, view)]} AS since,
                     row_number() OVER (ORDER BY event, {order}, committed, __ordinal) AS rank
                 FROM history WHERE epoch_us(__commit_time) <= {dataset[7]}),
             newest AS (
-                SELECT * FROM ranked QUALIFY rank = max(rank) OVER (PARTITION BY {names} ORDER BY since RANGE UNBOUNDED PRECEDING))
-            SELECT CASE WHEN __deleted OR {is_expired} THEN NULL ELSE __row END AS found
-            FROM labels ASOF LEFT JOIN newest ON {same} AND labels.{time} >= newest.since
+                SELECT * FROM ranked QUALIFY rank = max(rank) OVER (PARTITION BY {names} ORDER BY since RANGE UNBOUNDED PRECEDING)),
+            greatest_rows AS (
+                SELECT __label, __deleted, CASE WHEN __deleted OR {is_expired} THEN NULL ELSE __row END AS found
+                FROM labels ASOF LEFT JOIN newest ON {same} AND labels.{time} >= newest.since),
+            versions AS (
+                SELECT __label, __deleted, rank, CASE WHEN {is_expired} THEN NULL ELSE __row END AS found
+                FROM labels JOIN ranked ON {same_key} AND labels.{time} >= ranked.since
+                WHERE {has_events} AND __label IN (SELECT __label FROM greatest_rows WHERE __deleted)
+                QUALIFY rank = max(rank) OVER (PARTITION BY {same_event})),
+            remaining AS (
+                SELECT __label, found FROM versions WHERE __deleted IS NOT TRUE QUALIFY rank = max(rank) OVER (PARTITION BY __label))
+            SELECT coalesce(greatest_rows.found, remaining.found) AS found
+            FROM greatest_rows LEFT JOIN remaining USING (__label)
             ORDER BY __label""")
         return found.to_arrow_table()["found"].combine_chunks()
 

@@ -26,7 +26,7 @@ Examples:
   lineate withdraw view:weather --since 2026-03-01T08:00:00Z --until 2026-03-01T09:30:00Z
   lineate ingest weather fixed.csv --replace load:l2  withdraw and load in one step
 
-From then on, reads leave these rows out, so earlier rows win again. Earlier training sets still verify, \
+From then on, reads leave these rows out, so earlier rows win again. Refreshes, backfills and fills that were made from them are computed again. Earlier training sets still verify, \
 and `get --at` still tells what was served. A withdrawal is final, but a withdrawn file can be loaded again.
 
 A later correction of these rows that counts from when it was written keeps that time. To give it to earlier labels too, load it \
@@ -74,8 +74,9 @@ pub(crate) async fn run(
     let (since_us, until_us) = (since.map(|time| time.0), until.map(|time| time.0));
     let request = WithdrawRequest { node, since_us, until_us, reason, plan: true };
     let mut report = send(client, request.clone()).await?;
-    if !plan && !report.already_withdrawn {
-        if !yes {
+    // An earlier run may have ended after its withdrawal, and before it had computed everything again.
+    if !plan && (!report.already_withdrawn || !report.computed.is_empty()) {
+        if !yes && !report.already_withdrawn {
             confirm(&report).await?;
         }
         report = send(client, WithdrawRequest { plan: false, until_us: report.until_us, ..request }).await?;
@@ -131,11 +132,15 @@ impl Report for WithdrawalReport {
             true => model.model.clone(),
             false => format!("{} ({})", model.model, model.aliases.join(", ")),
         });
+        let (repeated, staying): (Vec<_>, Vec<_>) =
+            self.computed.iter().partition(|load| load.command.is_empty());
+        let repeated = repeated.into_iter().map(|load| format!("{} into {}", load.load, load.view));
         let computed =
-            self.computed.iter().map(|load| format!("{} into {}: {}", load.load, load.view, load.command));
+            staying.into_iter().map(|load| format!("{} into {}: {}", load.load, load.view, load.command));
         list(page, "services that read these rows:", self.services.clone());
         list(page, "training sets that were made with them, and stay as they are:", self.datasets.clone());
         list(page, "models that learned from them:", models.collect());
+        list(page, "loads that will be computed again:", repeated.collect());
         list(
             page,
             "loads that were computed from them, and stay until you withdraw them:",

@@ -412,9 +412,9 @@ impl HistoryChange {
     ) -> Result<Reply> {
         let withdrawal =
             self.withdrawal.clone().filter(|_| !matches!(change, RefreshChange::Tombstones { .. }));
+        let kind = if written.is_some() { WithdrawalKind::Outdated } else { WithdrawalKind::Whole };
         let withdrawal = withdrawal.map(|(load, reason)| {
-            WithdrawRequest { rows: WithdrawnRows::Load(load), reason }
-                .stage(&self.replica, WithdrawalKind::Whole)
+            WithdrawRequest { rows: WithdrawnRows::Load(load), reason }.stage(&self.replica, kind)
         });
         let load = written.map(|rows| StagedLoad::without_files(rows, LoadKind::Refresh(Some(next.at))));
         let commit = LoadCommit { loads: load.into_iter().collect(), withdrawal, erasures: self.erasures };

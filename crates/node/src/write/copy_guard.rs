@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use lineate_bulk::{LoadCommit, StagedLoad};
+use lineate_bulk::{LoadCommit, StagedLoad, StagedWithdrawal};
 use lineate_replica::{Replica, read::TiedRows};
 use lineate_segment::segment::SegmentInfo;
 use lineate_state::{
@@ -39,6 +39,8 @@ pub struct CopyGuard {
     checked_up_to: TimestampUs,
     attempt: usize,
     attempt_began: Instant,
+    /// Earlier copies, which are withdrawn by the same command.
+    replaced: Option<StagedWithdrawal>,
 }
 
 /// The first load of a command with copies.
@@ -77,7 +79,13 @@ impl CopyGuard {
             checked_up_to: TimestampUs::MIN,
             attempt: 1,
             attempt_began: Instant::now(),
+            replaced: None,
         }
+    }
+
+    /// Lets the copies take the place of earlier ones.
+    pub(crate) fn replacing(self, replaced: StagedWithdrawal) -> Self {
+        Self { replaced: Some(replaced), ..self }
     }
 
     /// Ends an attempt. Returns `None` if a write has outdated it, and another one must begin with a new snapshot.
@@ -113,6 +121,7 @@ impl CopyGuard {
         mut commit: LoadCommit,
         snapshot: TimestampUs,
     ) -> Result<CommittedCopies> {
+        commit.withdrawal = commit.withdrawal.or_else(|| self.replaced.clone());
         // Copying to other nodes can take long, so pushes do not wait for it.
         commit.copy_files(&self.replica).await?;
         let _turns = self.catch_up(&mut commit.loads, snapshot).await?;

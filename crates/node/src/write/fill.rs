@@ -125,7 +125,7 @@ pub(crate) async fn fill(
     let kept =
         tokio::task::spawn_blocking(move || first_commits(&searched, &earlier, |at| at <= up_to)).await??;
     let held = screen.held.as_ref().map(|held| held.view.clone());
-    let reader = Reader::new(versions, replica, &erased, held, kept);
+    let reader = Reader::new(versions, replica, &erased, held, kept, snapshot.replaced());
 
     let erasures = erased.erasures().begun();
     let (report, stop) = (progress.clone(), cancellation.clone());
@@ -192,6 +192,7 @@ impl Reader {
         erased: &ErasedKeys,
         held: Option<ViewDefinition>,
         kept: BTreeMap<TimestampUs, TimestampUs>,
+        replaced: &Withdrawals,
     ) -> Self {
         let (copied_from, copied_to) = {
             let meta = replica.meta();
@@ -204,8 +205,9 @@ impl Reader {
         let corrections = replica.commands.clock_corrections();
         let own_late_changes = late_changes(&replica.meta(), &versions.to, versions.to.revision);
         let late_changes = late_changes_of_migration(&replica.meta(), &versions.from, &versions.to);
-        let origins = event_origins(&replica.meta(), &versions.to);
-        let own_withdrawn = replica.meta().withdrawn_by_callers(versions.to.history);
+        let origins = event_origins(&replica.meta(), &versions.to, replaced);
+        let own_withdrawn =
+            replica.meta().withdrawn_by_callers(versions.to.history).with(replaced.spans().iter().copied());
         Self {
             replica: replica.clone(),
             versions,

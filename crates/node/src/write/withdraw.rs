@@ -134,8 +134,9 @@ pub(crate) async fn withdraw(
     replica: &Replica,
     principal: &Principal,
     request: &WithdrawRequest,
+    kind: WithdrawalKind,
 ) -> Result<Hash> {
-    let withdrawal = Some(request.stage(replica, WithdrawalKind::Whole));
+    let withdrawal = Some(request.stage(replica, kind));
     // No row is written, so no erasure can outdate the command.
     let commit = LoadCommit { loads: Vec::new(), withdrawal, erasures: 0 };
     let prepared = commit.prepare(replica, principal).await?;

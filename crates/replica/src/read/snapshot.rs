@@ -23,6 +23,8 @@ pub struct Snapshot {
     at: TimestampUs,
     /// See [`Self::without_events_before`].
     earliest: TimestampUs,
+    /// See [`Self::replacing`].
+    replaced: Withdrawals,
     /// Compaction waits a little for it.
     _reading: LongRead,
 }
@@ -33,7 +35,13 @@ pub type HistoryRuns = Vec<Arc<dyn RowSource>>;
 impl Snapshot {
     /// All streamed rows up to `at` must already be sealed.
     pub fn new(replica: Replica, at: TimestampUs) -> Self {
-        Self { _reading: replica.long_reads.begin(), replica, at, earliest: TimestampUs::MIN }
+        Self {
+            _reading: replica.long_reads.begin(),
+            replica,
+            at,
+            earliest: TimestampUs::MIN,
+            replaced: Withdrawals::default(),
+        }
     }
 
     /// Leaves out the segments whose rows all have an earlier event time. The others can still have such rows.
@@ -47,6 +55,17 @@ impl Snapshot {
         self.earliest
     }
 
+    /// Takes the rows of some commits for withdrawn ones, in all histories. This is for a load that is about to take their place.
+    #[must_use]
+    pub fn replacing(self, replaced: Withdrawals) -> Self {
+        Self { replaced, ..self }
+    }
+
+    /// The commits of [`Self::replacing`].
+    pub fn replaced(&self) -> &Withdrawals {
+        &self.replaced
+    }
+
     /// The commit time of the snapshot, inclusive.
     pub fn at(&self) -> TimestampUs {
         self.at
@@ -54,7 +73,8 @@ impl Snapshot {
 
     /// The rows that a view reads and that were withdrawn up to the snapshot. Its runs still have them.
     pub fn withdrawn(&self, view: &ViewDefinition) -> Withdrawals {
-        self.replica.meta().withdrawn(view.recorded_history()).until(self.at)
+        let withdrawn = self.replica.meta().withdrawn(view.recorded_history()).until(self.at);
+        withdrawn.with(self.replaced.spans().iter().copied())
     }
 
     /// The index of the last log entry that is applied here. Another node that has applied the log as far has the same snapshot.

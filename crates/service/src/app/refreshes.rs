@@ -1,18 +1,21 @@
-//! What a server knows about refreshes of derived views beside the state: which are running, and which have failed.
+//! What a server knows about refreshes of derived views beside the state: which are running, which have failed, and which withdrawals
+//! they have followed.
 
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use lineate_node::{Node, refresh::Refresher};
-use lineate_types::{ViewDefinition, ViewId};
+use lineate_types::{Name, ViewDefinition, ViewId};
 
 /// The pause after a scheduled refresh has failed. It doubles with each further failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// The longest such pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(15 * 60);
+/// The pause after a failure to compute again what was made from withdrawn rows.
+const FOLLOWING_PAUSE: Duration = Duration::from_secs(30);
 
 /// The refreshes of a server.
 #[derive(Default)]
@@ -20,6 +23,17 @@ pub(crate) struct Refreshes {
     pub(crate) refresher: Refresher,
     /// By view version, so that a new definition is tried at once.
     failures: Mutex<BTreeMap<ViewId, Failure>>,
+    following: Mutex<Following>,
+    /// Two passes over the outdated copies of a project would refuse each other's commands.
+    copy_locks: Mutex<BTreeMap<Name, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// How far this process has computed again what was made from withdrawn rows. After a start, it looks at all withdrawals.
+#[derive(Default)]
+struct Following {
+    /// The number of withdrawals that are done.
+    withdrawals: usize,
+    paused_until: Option<Instant>,
 }
 
 /// The last failure of a scheduled refresh.
@@ -56,6 +70,36 @@ impl Refreshes {
     /// Forgets the failures of some views.
     pub(crate) fn forget(&self, is_over: impl Fn(ViewId) -> bool) {
         self.failures().retain(|view, _| !is_over(*view));
+    }
+
+    /// The position of the first withdrawal that this process has not followed. `None` during the pause after a failure.
+    pub(crate) fn unfollowed_withdrawal(&self, now: Instant) -> Option<usize> {
+        let following = self.following();
+        following.paused_until.is_none_or(|end| end <= now).then_some(following.withdrawals)
+    }
+
+    /// Notes that the first withdrawals of the store are followed.
+    pub(crate) fn note_followed_withdrawals(&self, withdrawals: usize) {
+        *self.following() = Following { withdrawals, paused_until: None };
+    }
+
+    /// Notes a failure to follow them.
+    pub(crate) fn pause_following(&self, now: Instant) {
+        self.following().paused_until = Some(now + FOLLOWING_PAUSE);
+    }
+
+    /// The lock for making the outdated copies of a project again.
+    pub(crate) fn copy_lock(&self, project: &Name) -> Arc<tokio::sync::Mutex<()>> {
+        self.copy_locks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(project.clone())
+            .or_default()
+            .clone()
+    }
+
+    fn following(&self) -> MutexGuard<'_, Following> {
+        self.following.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn failures(&self) -> MutexGuard<'_, BTreeMap<ViewId, Failure>> {

@@ -86,8 +86,9 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
                     !unconfirmed && (confirmation.is_empty() || confirmation == of_these_loads);
                 let may_withdraw = is_confirmed && question.is_none();
                 let writes = worker.node().writes();
-                let Some(report) =
-                    writes.replace_all(requester, request, all.clone(), may_withdraw, progress).await?
+                let Some(report) = writes
+                    .replace_all(requester, request, all.clone(), may_withdraw, progress.clone())
+                    .await?
                 else {
                     if let Some(question) = question {
                         return Err(question.into());
@@ -101,7 +102,7 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
                     });
                 };
                 worker.metrics().rows_written(if report.repeated { 0 } else { report.rows });
-                let withdrawal = all_loads::committed(&worker, &report).await?;
+                let withdrawal = all_loads::committed(&worker, &report, &progress).await?;
                 let Readers { models, warnings, .. } =
                     live_models::of_view(&worker, project, view, Written::of(report.rows, &report.notices))
                         .await;
@@ -120,12 +121,15 @@ pub fn ingest(app: &App, request: IngestRequest) -> Result<Events<IngestEvent>> 
             let left = replaced.as_ref().map(|load| withdrawals::planned(&worker, &load.rows)).transpose()?;
             let is_replacing = left.is_some_and(|left| !left.spans.is_empty());
             let replacing = replaced.clone().filter(|_| is_replacing);
-            let report =
-                worker.node().writes().ingest_replacing(requester, request, replacing, progress).await?;
+            let report = worker
+                .node()
+                .writes()
+                .ingest_replacing(requester, request, replacing, progress.clone())
+                .await?;
             worker.metrics().rows_written(if report.repeated { 0 } else { report.rows });
             // If other loads have brought all files, this is what withdraws.
             let withdrawal = match &replaced {
-                Some(load) => Some(withdrawals::carry_out(&worker, load, false).await?),
+                Some(load) => Some(withdrawals::carry_out(&worker, load, false, &progress).await?),
                 None => None,
             };
             let already_withdrawn = !is_replacing && !report.repeated;

@@ -9,6 +9,7 @@ use lineate_proto::v1::{
 };
 use lineate_types::{Name, TimestampUs, ViewDefinition};
 
+use super::withdrawals::repeat_copies;
 use crate::{
     App, Error, Result, blocking, catalog,
     messages::{self, parse},
@@ -70,14 +71,17 @@ pub fn refresh_outdated(app: &App, request: &RefreshOutdatedRequest) -> Result<E
         app,
         Some(project.clone()),
         |progress| async move {
+            // A refresh may read these copies.
+            let mut notices = repeat_copies(&worker, worker.principal(), &project, &progress).await.notices;
             let (node, principal) = (worker.node().clone(), worker.principal().clone());
             let context =
                 RefreshContext { node, engine: worker.sql_engine().await?.clone(), principal, progress };
-            let (done, notices) = worker
+            let (done, of_refreshes) = worker
                 .refreshes()
                 .refresher
                 .refresh_outdated(&context, &project, view.as_ref(), Outdating::All)
                 .await?;
+            notices.extend(of_refreshes);
             count_rows(&worker, &done);
             let refreshes = done.into_iter().map(|refreshed| message(&worker, refreshed)).collect();
             Ok(RefreshOutdatedReport { refreshes, notices: messages::notices(notices) })
@@ -129,7 +133,7 @@ async fn run(
     Ok(done)
 }
 
-fn count_rows(app: &App, done: &[Refreshed]) {
+pub(super) fn count_rows(app: &App, done: &[Refreshed]) {
     app.metrics().rows_written(done.iter().map(|refreshed| refreshed.rows + refreshed.vanished).sum());
 }
 

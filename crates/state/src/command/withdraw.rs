@@ -43,6 +43,9 @@ pub enum WithdrawalKind {
     /// Those that a comparison no longer found are taken back. The others are loaded again.
     #[n(3)]
     Removal,
+    /// They were computed or copied from other rows, and are made again.
+    #[n(4)]
+    Outdated,
 }
 
 /// Which rows are withdrawn.

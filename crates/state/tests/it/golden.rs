@@ -107,6 +107,7 @@ fn commands() -> Vec<Command> {
             restates: None,
             kind: None,
             timing: None,
+            backfill: None,
             copies: None,
         }),
         Command::Compact(Compact { history: HistoryId(2), inputs: vec![1, 2], output: segment(2, 1, 5) }),
@@ -209,6 +210,7 @@ fn commands() -> Vec<Command> {
             restates: None,
             kind: None,
             timing: None,
+            backfill: None,
             copies: None,
         }),
         Command::Remove(Remove {
@@ -256,6 +258,7 @@ fn commands() -> Vec<Command> {
             restates: None,
             kind: None,
             timing: None,
+            backfill: None,
             copies: None,
         }]),
         Command::RaiseLevel(RaiseLevel {

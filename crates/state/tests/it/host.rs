@@ -190,6 +190,7 @@ pub(crate) fn load(view: u32, files: &[u8], again: bool) -> Command {
         restates: None,
         kind: None,
         timing: None,
+        backfill: None,
         copies: None,
     })
 }

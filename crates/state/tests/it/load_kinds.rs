@@ -113,7 +113,15 @@ fn golden_bytes_of_kinds() {
     for (kind, bytes) in loads {
         assert_eq!(hex::encode(codec::encode(&kind)), bytes);
     }
-    let withdrawals =
-        [WithdrawalKind::Whole, WithdrawalKind::File, WithdrawalKind::Replay, WithdrawalKind::Removal];
-    assert_eq!(withdrawals.map(|kind| hex::encode(codec::encode(&kind))), ["0400", "0401", "0402", "0403"]);
+    let withdrawals = [
+        WithdrawalKind::Whole,
+        WithdrawalKind::File,
+        WithdrawalKind::Replay,
+        WithdrawalKind::Removal,
+        WithdrawalKind::Outdated,
+    ];
+    assert_eq!(
+        withdrawals.map(|kind| hex::encode(codec::encode(&kind))),
+        ["0400", "0401", "0402", "0403", "0404"]
+    );
 }

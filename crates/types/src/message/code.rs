@@ -72,6 +72,8 @@ codes! {
         RefreshesRepaired = "refreshes_repaired",
         /// One file of a load is withdrawn, and its other files stay.
         OtherFilesStay = "other_files_stay",
+        /// Refreshes, backfills or fills that were made from withdrawn rows are made again.
+        ComputedAgain = "computed_again",
         /// A replay of the source would apply a changed definition to the earlier rows.
         ReplayPossible = "replay_possible",
     }
@@ -108,8 +110,6 @@ codes! {
         LoadedAgain = "loaded_again",
         /// Rows lose to stored rows with the same keys and times.
         Outranked = "outranked",
-        /// Rows that are written again lose the values that were filled in.
-        BackfillLost = "backfill_lost",
         /// A table was loaded again, and the rows that it has lost stay in the view.
         DeletedRowsStay = "deleted_rows_stay",
         /// Ids are stored already with another event time, so their events count twice.
@@ -140,8 +140,8 @@ codes! {
         IncompleteImpact = "incomplete_impact",
         /// After a withdrawal, mode `known` refuses some times.
         GapInKnownTimes = "gap_in_known_times",
-        /// Derived views keep what they computed from withdrawn rows.
-        OutdatedRefreshes = "outdated_refreshes",
+        /// Something that was computed from withdrawn rows could not be made again.
+        StillOutdated = "still_outdated",
         /// A source or a copy brings withdrawn rows back.
         WithdrawnRowsReturn = "withdrawn_rows_return",
         /// A fill must be repeated after a withdrawal.

@@ -6,6 +6,7 @@ mod exclusions;
 mod exports;
 mod files;
 mod lookups;
+mod outdated_copies;
 mod reads;
 mod writes;
 

@@ -134,7 +134,15 @@ impl Remainder {
             load_name: name.take(),
         });
         let files = files.collect();
-        StagedLoad { rows: self.written, kind: LoadKind::Remainder, files, again: true, run, restates: false }
+        StagedLoad {
+            rows: self.written,
+            kind: LoadKind::Remainder,
+            files,
+            again: true,
+            run,
+            restates: false,
+            backfill: None,
+        }
     }
 }
 

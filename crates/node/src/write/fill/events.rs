@@ -23,7 +23,9 @@ use lineate_segment::{
     versions::{EventIds, RowOrder, id_fields},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
-use lineate_types::{Action, BucketRange, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
+use lineate_types::{
+    Action, BucketRange, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, Withdrawals, phrase,
+};
 
 use super::{Present, Reader, Versions};
 use crate::{Error, Result};
@@ -34,8 +36,9 @@ const COMPARED_ROWS: usize = 2_000_000;
 /// Histories, each with one of its versions and the commit time up to which another history has its rows.
 pub(crate) type Origins = BTreeMap<HistoryId, (ViewDefinition, TimestampUs)>;
 
-/// Returns the histories whose events a version has: its own, and those that it was filled from, also through others.
-pub(crate) fn event_origins(meta: &Meta, to: &ViewDefinition) -> Origins {
+/// Returns the histories whose events a version has: its own, and those that it was filled from, also through others. The
+/// fills with `ignored` commit times have brought nothing.
+pub(crate) fn event_origins(meta: &Meta, to: &ViewDefinition, ignored: &Withdrawals) -> Origins {
     let mut origins = Origins::from([(to.history, (to.clone(), TimestampUs::MAX))]);
     if to.identity.is_none() {
         return origins;
@@ -46,7 +49,8 @@ pub(crate) fn event_origins(meta: &Meta, to: &ViewDefinition) -> Origins {
     for (load, filled) in fills.into_iter().rev() {
         let Some(from) = meta.catalog().view_by_id(filled.view) else { continue };
         let has_arrived = origins.get(&load.history).is_some_and(|(_, until)| load.commit_time <= *until);
-        if has_arrived && meta.withdrawn_at(load).is_none() && holds_rows_of(from).is_none() {
+        let counts = meta.withdrawn_at(load).is_none() && !ignored.has(load.commit_time);
+        if has_arrived && counts && holds_rows_of(from).is_none() {
             let (_, until) = origins.entry(from.history).or_insert_with(|| (from.clone(), filled.up_to));
             *until = filled.up_to.max(*until);
         }
@@ -230,7 +234,11 @@ impl<'a> EventFill<'a> {
             // A row that the earlier version never had may repeat a missing one, or correct it.
             let own = tied.own.get(id).map(Vec::as_slice).unwrap_or_default();
             let commits: BTreeSet<TimestampUs> = rows.iter().map(|row| row.commit_time).collect();
-            if own.iter().any(|row| !commits.contains(&row.commit_time) && !self.is_earlier_copy(row)) {
+            // One that counts from its commit stays above all copies, as it was above those that they replace.
+            let stays_above = |row: &Rank| row.created_time.is_none() && self.follows_replaced_fill(row);
+            if own.iter().any(|row| {
+                !commits.contains(&row.commit_time) && !self.is_earlier_copy(row) && !stays_above(row)
+            }) {
                 return Err(self.overlap());
             }
             if id.is_none() || rows.len() == 1 {
@@ -263,6 +271,11 @@ impl<'a> EventFill<'a> {
                 && tied.earlier.get(id).into_iter().flatten().any(|row| self.is_missing(tied, row));
             !is_copied && rows.iter().any(|row| times.contains(&row.created_time))
         })
+    }
+
+    /// Whether a row of the new version was written after a fill that this one replaces. It was then dated with the events of that fill.
+    pub(super) fn follows_replaced_fill(&self, own: &Rank) -> bool {
+        self.snapshot.replaced().spans().first().is_some_and(|fill| fill.first < own.commit_time)
     }
 
     /// Whether a fill has copied a row of the new version from the earlier one.

@@ -66,7 +66,9 @@ impl EventFill<'_> {
         self.for_each_id(to, |key, rank, id| {
             let is_copy =
                 self.reader.copied_to.0.get(&rank.commit_time).is_some_and(|copied| !copied.is_release);
-            let Some(id) = id.filter(|_| !is_copy) else { return Ok(()) };
+            let Some(id) = id.filter(|_| !is_copy && !self.follows_replaced_fill(&rank)) else {
+                return Ok(());
+            };
             events.entry((key.bytes.to_vec(), id)).or_default().own.push(rank);
             self.count_row(&mut kept_rows)
         })?;

@@ -8,18 +8,15 @@ use lineate_types::{Action, Notice, NoticeCode, TimestampUs, ViewDefinition, phr
 use tokio::task::spawn_blocking;
 
 use super::{LoadRoute, Loading};
-use crate::{Result, write::backfills::notice_of_lost_values};
+use crate::Result;
 
 impl Loading<'_> {
-    /// Says if rows of some uncommitted segments lose to those of another segment, repeat stored ids, or can replace backfilled values.
+    /// Says if rows of some uncommitted segments lose to those of another segment, or repeat stored ids.
     pub(super) async fn collisions(
         &self,
         view: &ViewDefinition,
         segments: &[SegmentInfo],
     ) -> Result<Vec<Notice>> {
-        let lost = notice_of_lost_values(self.replica, view, || {
-            segments.iter().map(|info| info.event_times.min).min()
-        });
         let replaced = self.replaced_commits(view);
         let replica = self.replica.clone();
         let cancellation = self.cancellation.clone();
@@ -46,7 +43,7 @@ impl Loading<'_> {
                 ),
             )
         });
-        Ok(lost.into_iter().chain(moved).chain(notices_of_large_load(view, repeats?)).collect())
+        Ok(moved.into_iter().chain(notices_of_large_load(view, repeats?)).collect())
     }
 
     /// The commit times of the loads that are withdrawn with this one.

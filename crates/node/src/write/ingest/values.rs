@@ -17,7 +17,7 @@ use lineate_replica::{
 use lineate_segment::{schema::ViewSchema, versions::sort_keys};
 use lineate_state::{
     Refusal,
-    command::{FilledFrom, LoadKind, WriteTiming},
+    command::{Backfill, FilledFrom, LoadKind, WriteTiming},
 };
 use lineate_storage::blob::Lease;
 use lineate_types::{
@@ -45,7 +45,7 @@ pub(crate) struct ValueFill {
 
 /// The files of a request, sorted.
 struct SortedValues {
-    features: Vec<String>,
+    features: Vec<Feature>,
     files: ValueFiles,
     /// Protects their segments.
     _lease: Lease,
@@ -117,7 +117,7 @@ impl ValueFill {
         let (features, mut rows, WrittenLoad { own, side, .. }, matched) = writing.await??;
         let filled = FilledValues {
             view: view.to_string(),
-            features,
+            features: features.iter().map(|feature| feature.name.to_string()).collect(),
             rows: own.count().min(matched.changed),
             unchanged: matched.unchanged,
             unmatched: matched.unmatched,
@@ -134,8 +134,17 @@ impl ValueFill {
         let from = FilledFrom { view: view.id, up_to };
         let read: Vec<&Source> = sources.files.iter().collect();
         let files = rows.staged_files(&read);
-        let own =
-            StagedLoad { rows: own, kind: LoadKind::Values(from), files, again: true, run, restates: false };
+        let columns = features.into_iter().map(|feature| feature.column).collect();
+        let backfill = Some(Backfill { columns, repeats: None });
+        let own = StagedLoad {
+            rows: own,
+            kind: LoadKind::Values(from),
+            files,
+            again: true,
+            run,
+            restates: false,
+            backfill,
+        };
         let held = side.map(|held| StagedLoad::without_files(held, LoadKind::Fill(from)));
         let commit =
             LoadCommit { loads: [own].into_iter().chain(held).collect(), withdrawal: None, erasures };
@@ -228,7 +237,7 @@ impl ValueFill {
             return Err(Problem::invalid(why).into());
         }
         rows.notices.extend(ignored);
-        let features = filled.iter().map(|feature| feature.name.to_string()).collect();
+        let features = filled.clone();
         Ok((
             SortedValues { features, files: ValueFiles::new(&view, segments).setting(filled), _lease: lease },
             rows,

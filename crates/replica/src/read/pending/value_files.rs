@@ -49,6 +49,8 @@ pub struct ValueFiles {
     segments: Vec<SegmentInfo>,
     /// The features that are set.
     features: Vec<Feature>,
+    /// Says by its commit time whether a stored row keeps its values.
+    keeps_values: Box<dyn Fn(TimestampUs) -> bool + Send + Sync>,
 }
 
 /// How values were matched with the rows of a view.
@@ -101,13 +103,24 @@ struct RowCopy {
 impl ValueFiles {
     /// `view` has only the columns of the files, which were written to `segments`.
     pub fn new(view: &ViewDefinition, segments: Vec<SegmentInfo>) -> Self {
-        Self { schema: ViewSchema::of(view), segments, features: view.features.clone() }
+        Self {
+            schema: ViewSchema::of(view),
+            segments,
+            features: view.features.clone(),
+            keeps_values: Box::new(|_| false),
+        }
     }
 
     /// Sets only some of the features that the files have.
     #[must_use]
     pub fn setting(self, features: Vec<Feature>) -> Self {
         Self { features, ..self }
+    }
+
+    /// Sets no values in the rows of some commits. Such a row is only copied if another copy would hide it.
+    #[must_use]
+    pub fn sparing(self, is_spared: impl Fn(TimestampUs) -> bool + Send + Sync + 'static) -> Self {
+        Self { keeps_values: Box::new(is_spared), ..self }
     }
 
     /// Passes canonical copies of the `stored` rows that get other values to `take`, and now and then no rows. Blocks.
@@ -234,7 +247,7 @@ impl<'a> Step<'a> {
             // Find the values of each version.
             let mut values = vec![None; versions.len()];
             for (version, value) in versions.iter_mut().zip(&mut values) {
-                if version.is_deleted {
+                if version.is_deleted || (self.files.keeps_values)(ranks[version.row].commit_time) {
                     continue;
                 }
                 let (stated, tied) = (stated_time(stored, self.view, version.row), &ranks[done..done + rows]);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use lineate_node::{
     AllLoads,
-    api::{Freshness, LoadReport},
+    api::{Freshness, LoadReport, OnProgress},
 };
 use lineate_proto::v1::WithdrawalReport;
 use lineate_state::{
@@ -14,8 +14,13 @@ use lineate_state::{
 };
 use lineate_types::{Action, Hash, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
 
-use super::{check_receivers, count, governed, histories, report};
-use crate::{App, Error, Result, blocking, catalog::governed::log_named, lookup, messages::parse};
+use super::{check_receivers, computed, count, governed, histories, report};
+use crate::{
+    App, Error, Result, blocking,
+    catalog::governed::log_named,
+    lookup,
+    messages::{self, parse},
+};
 
 /// The value of `replace` that stands for all loads.
 pub(in crate::writes) const ALL: &str = "all";
@@ -91,11 +96,21 @@ pub(in crate::writes) async fn planned(app: &App, all: &AllLoads) -> Result<Opti
     report_of(app, plans.collect::<Result<_>>()?).await
 }
 
-/// What the command of a load has withdrawn. `None` if nothing.
-pub(in crate::writes) async fn committed(app: &App, load: &LoadReport) -> Result<Option<WithdrawalReport>> {
+/// Makes again what was computed from the loads that the command of a load has withdrawn, and reports them. `None` if there are none.
+pub(in crate::writes) async fn committed(
+    app: &App,
+    load: &LoadReport,
+    progress: &OnProgress,
+) -> Result<Option<WithdrawalReport>> {
     let is_of_load = |one: &&Withdrawal| one.at == load.commit_time && !load.already_loaded;
-    let withdrawals = app.node().meta().read().withdrawals().iter().filter(is_of_load).cloned().collect();
-    report_of(app, withdrawals).await
+    let withdrawals: Vec<Withdrawal> =
+        app.node().meta().read().withdrawals().iter().filter(is_of_load).cloned().collect();
+    let failures = computed::repeat_after(app, &withdrawals, progress).await;
+    let mut report = report_of(app, withdrawals).await?;
+    if let Some(report) = &mut report {
+        report.notices.extend(messages::notices(failures));
+    }
+    Ok(report)
 }
 
 /// Checks that only callers write to a view, and that its rows are no record of what happened.

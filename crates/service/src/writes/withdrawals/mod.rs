@@ -1,11 +1,15 @@
 //! Withdraws loads, their files, and pushed rows.
 
 pub(super) mod all_loads;
+mod computed;
 mod report;
 
 use std::cmp::Reverse;
 
-use lineate_node::{FileWithdrawalRequest, RowRange, WithdrawRequest, api::Freshness};
+use lineate_node::{
+    FileWithdrawalRequest, RowRange, WithdrawRequest,
+    api::{Freshness, OnProgress},
+};
 use lineate_proto::v1::{self, WithdrawEvent, WithdrawalReport, withdraw_event::Event};
 use lineate_state::{
     LoadId,
@@ -16,10 +20,12 @@ use lineate_types::{
     Action, Problem, TimestampUs, VersionedName, ViewDefinition, Withdrawals, WithdrawnSpan, limits, phrase,
 };
 
+pub(crate) use self::computed::follow_withdrawals;
+pub(super) use self::computed::repeat_copies;
 use super::governed;
 use crate::{
     App, Error, Result, blocking, catalog, lineage, lookup,
-    messages::parse,
+    messages::{self, parse},
     streams::{Events, work},
     trace,
 };
@@ -42,7 +48,7 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
     let worker = app.open_to_auditors(request.plan);
     work::run(
         app,
-        |_| async move {
+        |progress| async move {
             if let Some(until) = request.until_us {
                 worker.node().lookups().catch_up_to(TimestampUs(until)).await?;
             }
@@ -54,10 +60,10 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
             if let (Some(name), &WithdrawnRows::Load(load)) = (file, &rows) {
                 let wanted =
                     FileWithdrawalRequest { load, name, reason: request.reason, is_plan: request.plan };
-                return withdraw_file(&worker, wanted).await;
+                return withdraw_file(&worker, wanted, &progress).await;
             }
             let wanted = WithdrawRequest { rows, reason: request.reason };
-            carry_out(&worker, &wanted, request.plan).await
+            carry_out(&worker, &wanted, request.plan, &progress).await
         },
         |progress| WithdrawEvent { event: Some(Event::Progress(progress)) },
         |report| WithdrawEvent { event: Some(Event::Report(report)) },
@@ -65,10 +71,18 @@ pub fn withdraw(app: &App, request: v1::WithdrawRequest) -> Result<Events<Withdr
 }
 
 /// Withdraws one file, unless that is only planned or was done before. The lists of the report are those of its whole load.
-async fn withdraw_file(app: &App, wanted: FileWithdrawalRequest) -> Result<WithdrawalReport> {
+async fn withdraw_file(
+    app: &App,
+    wanted: FileWithdrawalRequest,
+    progress: &OnProgress,
+) -> Result<WithdrawalReport> {
+    let is_plan = wanted.is_plan;
     let file = app.node().writes().withdraw_file(app.principal(), wanted).await?;
     let load = WithdrawRequest { rows: WithdrawnRows::Load(file.load), reason: String::new() };
-    let of_load = carry_out(app, &load, true).await?;
+    let withdrawal = committed(app, &load.rows).filter(|_| !is_plan);
+    let failures = computed::repeat_after(app, withdrawal.as_slice(), progress).await;
+    let mut of_load = carry_out(app, &load, true, progress).await?;
+    of_load.notices.extend(messages::notices(failures));
     Ok(report::of_file(of_load, &file))
 }
 
@@ -125,7 +139,7 @@ pub(super) fn planned(app: &App, rows: &WithdrawnRows) -> Result<Withdrawal> {
     Ok(app.node().meta().read().plan_withdrawal(rows, TimestampUs::MAX)?)
 }
 
-/// Withdraws rows, unless that is only planned or was done before, and reports it.
+/// Withdraws rows, unless that was done before, and then makes again what was computed from them. A plan does neither. Returns the report.
 ///
 /// # Errors
 /// There are no such rows.
@@ -133,6 +147,7 @@ pub(super) async fn carry_out(
     app: &App,
     wanted: &WithdrawRequest,
     is_plan: bool,
+    progress: &OnProgress,
 ) -> Result<WithdrawalReport> {
     let plan = planned(app, &wanted.rows)?;
     let is_new = !plan.spans.is_empty();
@@ -157,8 +172,13 @@ pub(super) async fn carry_out(
             (None, Ok(record)) => Withdrawal { record: Some(record), ..withdrawal },
         };
     }
+    let failures = match is_plan {
+        true => Vec::new(),
+        false => computed::repeat_after(app, std::slice::from_ref(&withdrawal), progress).await,
+    };
     let app = app.clone();
-    let report = blocking(move || report::of(&app, &withdrawal)).await?;
+    let mut report = blocking(move || report::of(&app, &withdrawal)).await?;
+    report.notices.extend(messages::notices(failures));
     Ok(WithdrawalReport { rows, already_withdrawn: !is_new, ..report })
 }
 

@@ -17,12 +17,10 @@ use lineate_proto::v1::{
 use lineate_state::{
     LoadId,
     catalog::watches::holds_rows_of,
-    command::{LoadKind, WithdrawnRows},
+    command::{LoadKind, WithdrawalKind, WithdrawnRows},
     meta::{LoadState, Meta, Withdrawal},
 };
-use lineate_types::{
-    Action, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, TimestampUs, ViewDefinition, phrase,
-};
+use lineate_types::{Action, Hash, HistoryId, Name, Notice, NoticeCode, Phrase, ViewDefinition, phrase};
 
 use crate::{App, Result, lineage, messages};
 
@@ -42,8 +40,8 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
     let views = newest_views(&app.node().meta().read(), withdrawal);
     let mut notices: Vec<Notice> =
         views.iter().filter_map(|view| removed_rows(app, view, withdrawal)).collect();
-    let removed = removed_before(app);
     let remaining = remaining_files(app, withdrawal)?;
+    let is_plan = withdrawal.record.is_none();
     let meta = app.node().meta().read();
     let title =
         |record: &Hash| meta.ledger().graph().node(*record).map(|node| node.title()).unwrap_or_default();
@@ -63,10 +61,11 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         loads.filter(|(id, _)| meta.completed_refresh(*id).is_none()).collect();
     notices.extend(rewritten_rows(&meta, withdrawal));
     notices.extend(remaining);
-    notices.extend(outdated_refreshes(&meta, &loads));
+    notices.extend(computed_again(&meta, withdrawal, is_kept));
     notices.extend(views.iter().filter_map(|view| reread_rows(&meta, view)));
     notices.extend(views.iter().filter_map(|view| unfilled_rows(&meta, view)));
-    notices.extend(loads.iter().filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
+    let staying = loads.iter().filter(|(_, load)| !(is_plan && meta.can_repeat(load)));
+    notices.extend(staying.filter_map(|(id, load)| copied_rows(&meta, *id, load)).take(LISTED));
     let made = meta.models().map(|model| model.record).chain(meta.datasets().map(|dataset| dataset.record));
     let services: Vec<Hash> = services(&meta, &impact).filter(is_named).collect();
     let reached = made.filter(is_kept).chain(loads.iter().map(|(_, load)| load.record));
@@ -80,7 +79,6 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         aliases: model.aliases.iter().map(Name::to_string).collect(),
     });
     let time_us = |commit_time| meta.clock_corrections().time_of(commit_time).0;
-    let repetitions = repetitions(&meta);
     let mut report = WithdrawalReport {
         title: impact::title_of_rows(&meta, &withdrawal.rows),
         views: views.iter().map(ToString::to_string).collect(),
@@ -92,9 +90,7 @@ pub(super) fn of(app: &App, withdrawal: &Withdrawal) -> Result<WithdrawalReport>
         datasets: listed(datasets.map(|dataset| title(&dataset.record)), &mut left_out),
         models: listed(models, &mut left_out),
         computed: listed(
-            loads
-                .iter()
-                .filter_map(|(id, load)| computed(&meta, *id, load, repetitions.contains(id), &removed)),
+            loads.iter().filter_map(|(id, load)| computed(&meta, *id, load, is_plan)),
             &mut left_out,
         ),
         left_out,
@@ -282,33 +278,26 @@ fn doubts(meta: &Meta, impact: &Impact, records: impl Iterator<Item = Hash>) -> 
     titles.into_iter().map(message).collect()
 }
 
-/// `None` if its view was removed, or has held rows: these are withdrawn with the load of their view.
-fn computed(
-    meta: &Meta,
-    id: LoadId,
-    load: &LoadState,
-    is_repetition: bool,
-    removed: &BTreeMap<HistoryId, TimestampUs>,
-) -> Option<ComputedLoad> {
-    let versions = meta.catalog().views().filter(|view| view.history == load.history);
-    let view = versions.max_by_key(|view| view.version).filter(|view| holds_rows_of(view).is_none())?;
+/// A load that stays, or that a planned withdrawal would make again. The second kind has no command. `None` if its view was removed, or
+/// has held rows: these are withdrawn with the load of their view.
+fn computed(meta: &Meta, id: LoadId, load: &LoadState, is_plan: bool) -> Option<ComputedLoad> {
+    let view =
+        meta.catalog().views_in(load.history).next_back().filter(|view| holds_rows_of(view).is_none())?;
     let title = format!("load:{}/l{}", view.project, id.0);
-    if load.kind().refreshed_for().is_some_and(|at| needs_replacement(meta, view, id, at, removed)) {
-        let refresh = Action::refresh_outdated_of(format!("{}/{}", view.project, view.name));
-        return Some(computed_load(title, view, &[refresh]));
+    if is_plan && meta.can_repeat(load) {
+        return Some(computed_load(title, view, &[]));
     }
-    let target = format!("{}/{view}", view.project);
     let again = match load.kind() {
-        LoadKind::Refresh(Some(at)) if is_repetition => Some(Action::refresh_again(target, at)),
-        LoadKind::Refresh(Some(at)) => Some(Action::refresh_for(target, at)),
         LoadKind::Fill(from) | LoadKind::Release(from) | LoadKind::ReleaseDeletions(from) => {
+            let target = format!("{}/{view}", view.project);
             meta.catalog().view_by_id(from.view).map(|from| Action::fill_from(target, from))
         }
-        LoadKind::Files
+        // A refresh that is left could not be computed again, so only its withdrawal ends its values.
+        LoadKind::Refresh(_)
+        | LoadKind::Files
         | LoadKind::Remainder
         | LoadKind::Values(_)
-        | LoadKind::Replay(_)
-        | LoadKind::Refresh(None) => None,
+        | LoadKind::Replay(_) => None,
     };
     let steps: Vec<Action> = [Action::withdraw(&title)].into_iter().chain(again).collect();
     Some(computed_load(title, view, &steps))
@@ -325,60 +314,27 @@ fn computed_load(title: String, view: &ViewDefinition, steps: &[Action]) -> Comp
     }
 }
 
-/// For each history, the event time before which a retention has removed its rows.
-fn removed_before(app: &App) -> BTreeMap<HistoryId, TimestampUs> {
-    let rows = app.node().rows().read();
-    rows.histories().filter_map(|(id, history)| Some((id, history.removal?.before))).collect()
-}
-
-/// Whether `refresh --at` may be refused because of removed rows, while `--outdated` can replace the refresh.
-fn needs_replacement(
-    meta: &Meta,
-    view: &ViewDefinition,
-    refresh: LoadId,
-    at: TimestampUs,
-    removed: &BTreeMap<HistoryId, TimestampUs>,
-) -> bool {
-    let mut is_reached = false;
-    for input in view.inputs().into_iter().filter_map(|input| meta.catalog().view_by_id(input)) {
-        let Some(&before) = removed.get(&input.history) else { continue };
-        if at < before {
-            return false;
-        }
-        is_reached |= meta.scanned_times(refresh, input.history).is_none_or(|scan| scan.min < before);
-    }
-    is_reached
-}
-
-/// The refreshes that follow another one for the same time, of those that are not withdrawn.
-fn repetitions(meta: &Meta) -> BTreeSet<LoadId> {
-    let mut of_times: BTreeMap<_, Vec<LoadId>> = BTreeMap::new();
-    for (id, load) in meta
-        .loads()
-        .filter(|(id, load)| meta.completed_refresh(*id).is_none() && meta.withdrawn_at(load).is_none())
-    {
-        if let Some(at) = load.kind().refreshed_for() {
-            of_times.entry((load.history, at)).or_default().push(id);
+/// Says how many loads were made again since a withdrawal, once for each view. `is_reached` takes the record of a load.
+fn computed_again(meta: &Meta, withdrawal: &Withdrawal, is_reached: impl Fn(&Hash) -> bool) -> Vec<Notice> {
+    let later = meta.withdrawals().iter().rev().take_while(|other| other.at > withdrawal.at);
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for replaced in later.filter(|other| other.kind == Some(WithdrawalKind::Outdated)) {
+        if let WithdrawnRows::Load(id) = replaced.rows
+            && let Some(load) = meta.load(id).filter(|load| is_reached(&load.record))
+            && let Some(view) = meta.catalog().views_in(load.history).next_back()
+        {
+            *counts.entry(view.to_string()).or_default() += 1;
         }
     }
-    for loads in of_times.values_mut() {
-        loads.sort_by_key(|id| meta.copied_refresh(*id).unwrap_or(*id));
-    }
-    of_times.into_values().flat_map(|loads| loads.into_iter().skip(1)).collect()
-}
-
-/// Names the command that replaces the refreshes among some loads, once for each project.
-fn outdated_refreshes(meta: &Meta, loads: &[(LoadId, &LoadState)]) -> Vec<Notice> {
-    let views = loads.iter().filter_map(|(_, load)| meta.catalog().view_by_id(load.view));
-    let projects: BTreeSet<&Name> =
-        views.filter(|view| view.derived().is_some()).map(|view| &view.project).collect();
-    let message = |project| {
-        phrase!(
-            "derived views keep what they computed from these rows; to replace all those refreshes at once, run {refresh_outdated_in}";
-            refresh_outdated_in = Action::refresh_outdated_in(project)
-        )
+    let notice = |(view, loads): (String, usize)| {
+        let which = if loads == 1 {
+            format!("1 load of {view} was")
+        } else {
+            format!("{loads} loads of {view} were")
+        };
+        Notice::new(NoticeCode::ComputedAgain, format!("{which} computed again without these rows"))
     };
-    projects.into_iter().map(|project| Notice::new(NoticeCode::OutdatedRefreshes, message(project))).collect()
+    counts.into_iter().map(notice).collect()
 }
 
 /// Says that the source of a view will write the rows again.

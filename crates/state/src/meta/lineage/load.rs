@@ -12,7 +12,7 @@ use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
-    command::{FilledFrom, Load, LoadKind, RefreshChange, SourceDraft, ViewPosition},
+    command::{Backfill, FilledFrom, Load, LoadKind, RefreshChange, SourceDraft, ViewPosition},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{ReadLog, RunSummary, RunToSeal},
@@ -66,6 +66,9 @@ pub struct LoadState {
     /// The kind that its command has stated. Since level 20.
     #[n(14)]
     stated_kind: Option<LoadKind>,
+    /// What it has set, if it has filled values. Since level 20.
+    #[n(15)]
+    pub backfill: Option<Backfill>,
     /// The stated or the inferred kind. An inferred one is not stored, so an old log gives the same state in every release.
     #[cbor(skip)]
     kind: LoadKind,
@@ -89,6 +92,7 @@ impl LoadState {
             name: None,
             is_of_source: None,
             restates: None,
+            backfill: None,
             stated_kind: None,
             kind: LoadKind::Files,
         }
@@ -252,6 +256,7 @@ impl Meta {
             filled_from: load.filled_from,
             refreshed_for: refreshed_for.filter(|_| load.kind.is_none()),
             stated_kind: load.kind,
+            backfill: load.backfill.clone(),
             kind,
         };
         let inputs = sources.into_iter().chain(inputs.collections).collect();

@@ -29,13 +29,19 @@ impl Meta {
         refreshed_for: Option<TimestampUs>,
     ) -> Result<LoadKind> {
         let has_files = !load.sources.is_empty();
+        if load.backfill.is_some() && !matches!(load.kind, Some(LoadKind::Values(_))) {
+            return Err(Error::Invalid(
+                "only a load that states that it fills values names their columns".into(),
+            ));
+        }
         let Some(kind) = load.kind else {
             let unstated =
                 UnstatedKind { view: load.view, has_files, filled_from: load.filled_from, refreshed_for };
             return Ok(self.infer_load_kind(unstated));
         };
         self.check_level(Level::V0_20, "stating the kind of a load")?;
-        if kind.names_files() != has_files
+        let is_repeated = load.backfill.as_ref().is_some_and(|backfill| backfill.repeats.is_some());
+        if (kind.names_files() && !is_repeated) != has_files
             || kind.refreshed_for() != refreshed_for
             || load.filled_from.is_some()
         {

@@ -3,6 +3,7 @@
 mod dataset_rows;
 pub(super) mod erase;
 mod erased_rows;
+mod outdated_copies;
 pub(super) mod remaining_rows;
 mod remove;
 mod retention;
