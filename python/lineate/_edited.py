@@ -63,7 +63,9 @@ class EditCheck:
             project = project or call("Catalog.List", _wire.ListCatalogRequest(), timeout_s=timeout_s).default_project
             if not project:
                 return []
-            request = _wire.ApplyRequest(files=[definitions_file(_with_views(definitions), project)], plan_only=True)
+            # With `empty`, the plan reads no rows.
+            files = [definitions_file(_with_views(definitions), project)]
+            request = _wire.ApplyRequest(files=files, plan_only=True, empty=True)
             changes = Plan.of(call("Catalog.Apply", request, timeout_s=timeout_s)).changes
         except (InvalidError, NotFoundError) as error:
             return [error.message]

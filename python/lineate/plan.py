@@ -58,6 +58,8 @@ class Plan:
     catalog_version: int
     project: str = ""
     """The project of the definitions."""
+    upgrades: list[str] = field(default_factory=list)
+    """What is only applied with `upgrade=True`: upgrades that copy rows, or can change a lookup."""
     _was_printed: bool = field(default=False, init=False, compare=False)
 
     @classmethod
@@ -66,7 +68,8 @@ class Plan:
         changes = [Change._of(change) for change in message.changes]
         confirmations = [_answers(service) for service in message.changed_answers]
         confirmations += [_old_rows(old) for old in message.old_rows]
-        return cls(changes, message.applied, confirmations, message.catalog_version, message.project)
+        upgrades = list(message.upgrades)
+        return cls(changes, message.applied, confirmations, message.catalog_version, message.project, upgrades)
 
     @property
     def warnings(self) -> list[str]:
@@ -107,7 +110,8 @@ class Plan:
             lines.append(f"{marks.get(change.kind, '?')} {change.name}  {change.kind}")
             lines += [f"    {detail}" for detail in change._news]
             lines += [f"    -> {consequence}" for consequence in change.consequences]
-        return "\n".join([*lines, *warnings, *(f"! {confirmation}" for confirmation in self.confirmations)])
+        consents = [*(f"needs upgrade=True: {upgrade}" for upgrade in self.upgrades), *self.confirmations]
+        return "\n".join([*lines, *warnings, *(f"! {consent}" for consent in consents)])
 
     def __repr__(self) -> str:
         if not self.applied:

@@ -161,15 +161,16 @@ class Store:
 
     # Definitions.
 
-    def plan(self, *definitions: Definition | str | os.PathLike[str], upgrade: bool = False) -> Plan:
+    def plan(
+        self, *definitions: Definition | str | os.PathLike[str], upgrade: bool = False, empty: bool = False
+    ) -> Plan:
         """What definitions would change. Takes the same as `apply`."""
-        return Plan.of(self._planned(self._definition_files(definitions), upgrade))
+        return Plan.of(self._planned(self._definition_files(definitions), upgrade, empty))
 
-    def _planned(self, files: list[Any], upgrade: bool) -> Any:
-        request = _wire.ApplyRequest(files=files, plan_only=True)
-        if upgrade:
-            request.upgrade = True
-        return self._client.connection.read("Catalog.Apply", request)
+    def _planned(self, files: list[Any], upgrade: bool, empty: bool) -> Any:
+        request = _wire.ApplyRequest(files=files, plan_only=True, upgrade=bool(upgrade), empty=bool(empty))
+        # The plan of an upgrade reads the times of all rows, which can take longer than a single request may.
+        return self._client.connection.follow_again("Catalog.PlanWithProgress", request, None)
 
     def apply(
         self,
@@ -177,6 +178,7 @@ class Store:
         yes: bool = False,
         quiet: bool = False,
         upgrade: bool = False,
+        empty: bool = False,
         on_progress: Progress | None = None,
     ) -> Plan:
         """Applies definitions as one change, after printing what they change.
@@ -184,22 +186,24 @@ class Store:
         Each is an `Entity`, `View`, `Aggregates`, `Service`, `Check` or `Monitor`, the path of a YAML file, or YAML. If
         callers of a service would get other answers, rows would be removed, or a source would start anew, this asks on
         the terminal or in the notebook; `yes` confirms it before. `quiet` prints only a plan that has to be confirmed.
-        If new aggregates use another entity than their events do, the call waits until the store has copied the events.
+
+        A new version that cannot share the rows of its view gets a copy of them before it answers or takes writes,
+        unless `empty` is set. The call waits for that, and for the events of new aggregates by another entity.
 
         The views that a `Service` holds as objects are applied with it, unless YAML is among the definitions.
 
         YAML changes the project that it names. If the store was opened for another one, a `DataWarning` comes first.
 
-        A definition keeps the rules of the release that created it. If a later correction could change its values, the
-        plan warns, and `upgrade` makes a corrected version. With `quiet`, its warnings are logged, and so is what
-        follows for monitors and checks, such as that a gate is removed.
+        A definition that a later release corrects gets a new version. If that copies rows or can change a lookup, the
+        call is refused without `upgrade`, which `yes` does not imply. With `quiet`, the warnings of the plan are logged,
+        and so is what follows for monitors and checks, such as that a gate is removed.
 
         Raises:
-            ConflictError: It was not confirmed.
+            ConflictError: It was not confirmed, or needs `upgrade`.
             InvalidError: A definition is wrong.
         """
         files = self._definition_files(definitions)
-        planned = self._planned(files, upgrade)
+        planned = self._planned(files, upgrade, empty)
         plan = Plan.of(planned)
         self._warn_of_other_project(plan)
         printed = []
@@ -209,10 +213,9 @@ class Store:
         else:
             for warning in plan._warnings_by_cause():
                 logging.getLogger("lineate").warning("%s", warning)
-        request = _wire.ApplyRequest(files=files)
-        if upgrade:
-            request.upgrade = True
-        if plan.confirmations and (yes or is_confirmed("Apply this?")):
+        request = _wire.ApplyRequest(files=files, upgrade=bool(upgrade), empty=bool(empty))
+        # No question is asked about a plan that the server refuses anyway.
+        if plan.confirmations and (upgrade or not plan.upgrades) and (yes or is_confirmed("Apply this?")):
             request.confirmed_version = plan.catalog_version
         # Without a confirmation the server refuses, and says why.
         applied = self._client.change("Catalog.ApplyWithProgress", request, on_progress=on_progress)

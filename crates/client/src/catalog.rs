@@ -12,6 +12,15 @@ use crate::{
     work::{follow, follow_again},
 };
 
+/// What a caller chooses about applying definitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ApplyOptions {
+    /// Whether it agrees to upgrades that copy a history or can change a present lookup.
+    pub upgrade: bool,
+    /// Whether a version with a new history is used at once, without the rows of the version before it.
+    pub empty: bool,
+}
+
 impl Client {
     /// Compares definitions with the store, without applying them.
     ///
@@ -35,46 +44,18 @@ impl Client {
     pub async fn plan_with_progress(
         &self,
         files: Vec<DefinitionFile>,
-        on_progress: impl FnMut(Progress),
-    ) -> Result<Plan> {
-        self.follow_plan(&files, false, on_progress).await
-    }
-
-    /// Like [`Self::plan_with_progress`], but the definitions that a correction could affect get a version with the latest revision.
-    ///
-    /// # Errors
-    /// Those of [`Self::plan`].
-    pub async fn plan_upgrade(
-        &self,
-        files: Vec<DefinitionFile>,
-        on_progress: impl FnMut(Progress),
-    ) -> Result<Plan> {
-        self.follow_plan(&files, true, on_progress).await
-    }
-
-    /// Applies what [`Self::plan_upgrade`] plans. `confirmed` is that plan, if its changed answers are accepted.
-    ///
-    /// # Errors
-    /// Those of [`Self::plan_upgrade`] and [`Self::apply_with_progress`].
-    pub async fn apply_upgrade(
-        &self,
-        files: Vec<DefinitionFile>,
-        confirmed: Option<&Plan>,
-        on_progress: impl FnMut(Progress),
-    ) -> Result<Plan> {
-        self.follow_apply(files, confirmed, true, on_progress).await
-    }
-
-    async fn follow_plan(
-        &self,
-        files: &[DefinitionFile],
-        upgrade: bool,
+        ApplyOptions { upgrade, empty }: ApplyOptions,
         on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
         let call = || {
             let mut catalog = service!(self, catalog_client::CatalogClient);
-            let request =
-                ApplyRequest { files: files.to_vec(), plan_only: true, upgrade, ..ApplyRequest::default() };
+            let request = ApplyRequest {
+                files: files.clone(),
+                plan_only: true,
+                upgrade,
+                empty,
+                ..ApplyRequest::default()
+            };
             async move { catalog.plan_with_progress(request).await }
         };
         follow_again(&self.retry(), call, on_progress).await
@@ -97,7 +78,7 @@ impl Client {
     }
 
     /// Like [`Self::apply`]. If the plan is given as `confirmed`, live services may answer differently because of it. Reports progress, and
-    /// can take any time: new aggregates by a second key wait for a copy of their events.
+    /// can take any time: new versions and aggregates by a second key wait for copies of their rows.
     ///
     /// # Errors
     /// Those of [`Self::apply`], or the definitions in the store changed since the plan was made.
@@ -105,20 +86,12 @@ impl Client {
         &self,
         files: Vec<DefinitionFile>,
         confirmed: Option<&Plan>,
-        on_progress: impl FnMut(Progress),
-    ) -> Result<Plan> {
-        self.follow_apply(files, confirmed, false, on_progress).await
-    }
-
-    async fn follow_apply(
-        &self,
-        files: Vec<DefinitionFile>,
-        confirmed: Option<&Plan>,
-        upgrade: bool,
+        ApplyOptions { upgrade, empty }: ApplyOptions,
         mut on_progress: impl FnMut(Progress),
     ) -> Result<Plan> {
         let confirmed_version = confirmed.map(|plan| plan.catalog_version);
-        let mut request = ApplyRequest { files, confirmed_version, upgrade, ..ApplyRequest::default() };
+        let mut request =
+            ApplyRequest { files, confirmed_version, upgrade, empty, ..ApplyRequest::default() };
         let mut change = Change::new(self, "apply", &request)?.streamed();
         loop {
             request.position = change.position().await?;

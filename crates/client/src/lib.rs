@@ -61,6 +61,7 @@ mod work;
 pub use access::{GrantToken, Granted};
 pub use backups::{Erased, StoreCopy};
 pub use batch::FeatureBatch;
+pub use catalog::ApplyOptions;
 pub use connect::{Client, ConnectOptions, DEFAULT_ADDRESS, Endpoint};
 pub use datasets::DatasetRows;
 pub use download::DatasetFile;

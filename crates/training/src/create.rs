@@ -133,6 +133,7 @@ async fn make(
     cancellation: Cancellation,
 ) -> Result<(Versioned, Vec<ViewCost>)> {
     let shared = node.definitions().live_service_plan(request.project.as_ref(), &request.service)?;
+    node.definitions().check_revision(&shared.service, &request.service)?;
     let plan = node.reads().unshared_plan(&shared)?;
     // Resolve it once, here: later, another run may be the newest of its job.
     let run = request.run.as_ref().map(|run| node.records().run(run)).transpose()?;

@@ -84,7 +84,12 @@ pub(crate) async fn define_views(client: &Client, history: &Shared) -> Result<()
 pub(crate) async fn define(client: &Client, history: &Shared) -> Result<bool> {
     let stage = history.lock().windows.stage;
     if stage == Stage::Events {
-        let applying = client.apply_with_progress(definitions(Stage::Defined), None, |_| ());
+        let applying = client.apply_with_progress(
+            definitions(Stage::Defined),
+            None,
+            lineate_client::ApplyOptions::default(),
+            |_| (),
+        );
         ask("defining windows", applying).await?;
         history.lock().windows.stage = Stage::Defined;
     }

@@ -7,7 +7,7 @@ use std::{io::Read, path::PathBuf};
 use clap::Args;
 use console::style;
 use lineate_client::{
-    Client, check_input,
+    ApplyOptions, Client, check_input,
     v1::{
         DefinitionFile, Plan,
         notice::Severity,
@@ -30,7 +30,7 @@ const EXAMPLES: &str = "\
 Examples:
   lineate apply features.yaml --plan     show what would change
   lineate apply features.yaml            show it, then apply it
-  lineate apply features.yaml --upgrade  also correct definitions of an earlier release
+  lineate apply features.yaml --upgrade  agree to the upgrades that the plan lists
   lineate apply definitions.py --plan    the same for the objects that a Python file defines
   lineate infer sales.csv | lineate apply -
 
@@ -62,8 +62,8 @@ Types: bool int32 int64 uint64 float32 float64 string bytes timestamp date durat
 list<T> map<string,T> struct<a:T,b:T> vector<float32,768>
 
 A view keeps its rows if features are added or renamed (`was: OLD_NAME`), if it gets an `identity` and has no \
-deletions, or if `ttl`, `retention`, `from`, `files` or `naive_times` changes. After any other change it starts empty, \
-unless that undoes a rename or a change that emptied it; `lineate fill` loads earlier rows. `apply` asks before a \
+deletions, or if `ttl`, `retention`, `from`, `files` or `naive_times` changes. After any other change, `apply` copies \
+the rows into the new version before that answers or takes writes; the plan says if it cannot. `apply` asks before a \
 service would answer differently, rows are removed, or a source loses its position.";
 
 /// What the progress line says while the change is applied.
@@ -82,9 +82,12 @@ pub(crate) struct Arguments {
     /// Do not ask for confirmation if services answer differently, rows are removed or a source starts anew
     #[arg(long)]
     yes: bool,
-    /// Give the latest revision to the definitions that a correction could affect, as new versions
+    /// Agree to upgrades of earlier revisions that copy rows or can change lookups; --yes does not imply it
     #[arg(long)]
     upgrade: bool,
+    /// Do not copy the rows of a view into a new version that cannot share them
+    #[arg(long)]
+    empty: bool,
     /// What runs Python files [default: the Python of this program's virtual environment, or else that on the PATH]
     #[arg(long, value_name = "PROGRAM")]
     python: Option<PathBuf>,
@@ -154,6 +157,7 @@ pub(super) async fn definitions_in(
         plan: true,
         yes: false,
         upgrade: false,
+        empty: false,
         python,
         definitions: Vec::new(),
         of_python: None,
@@ -171,11 +175,11 @@ pub(crate) async fn run(
     client: &Client,
     output: &mut Output,
 ) -> Result<Outcome, Error> {
-    let Arguments { mut definitions, of_python, plan: plan_only, yes, upgrade, .. } = arguments;
+    let Arguments { mut definitions, of_python, plan: plan_only, yes, upgrade, empty, .. } = arguments;
     if let Some(of_python) = of_python {
         definitions.push(of_python.into_file(client).await?);
     }
-    let request = Request { client, definitions, upgrade };
+    let request = Request { client, definitions, options: ApplyOptions { upgrade, empty } };
     if plan_only {
         output.report(&request.plan().await?)?;
         return Ok(Outcome::Done);
@@ -197,7 +201,8 @@ pub(crate) async fn run(
     let mut page = Page::default();
     changes(&mut page, &planned);
     output.text(page.as_str())?;
-    let mut applied = match question(&planned) {
+    // No question is asked about a plan that the server refuses anyway.
+    let mut applied = match question(&planned).filter(|_| upgrade || planned.upgrades.is_empty()) {
         Some(_) if yes => request.commit(Some(&planned)).await?,
         Some(question) if confirm::can_ask() => {
             if !confirm::confirmed(question).await? {
@@ -235,28 +240,19 @@ pub(crate) async fn run(
 struct Request<'a> {
     client: &'a Client,
     definitions: Vec<DefinitionFile>,
-    upgrade: bool,
+    options: ApplyOptions,
 }
 
 impl Request<'_> {
     async fn plan(&self) -> Result<Plan, Error> {
-        let (client, files) = (self.client, self.definitions.clone());
-        Ok(match self.upgrade {
-            true => progress::patiently(PLANNING, client.plan_upgrade(files, progress::advance)).await?,
-            false => {
-                progress::patiently(PLANNING, client.plan_with_progress(files, progress::advance)).await?
-            }
-        })
+        let planning =
+            self.client.plan_with_progress(self.definitions.clone(), self.options, progress::advance);
+        Ok(progress::patiently(PLANNING, planning).await?)
     }
 
     async fn commit(self, confirmed: Option<&Plan>) -> Result<Plan, Error> {
-        let Self { client, definitions, upgrade } = self;
-        let applying = async {
-            match upgrade {
-                true => client.apply_upgrade(definitions, confirmed, progress::advance_to).await,
-                false => client.apply_with_progress(definitions, confirmed, progress::advance_to).await,
-            }
-        };
+        let Self { client, definitions, options } = self;
+        let applying = client.apply_with_progress(definitions, confirmed, options, progress::advance_to);
         Ok(progress::patiently(COMMITTING, applying).await?)
     }
 }
@@ -347,6 +343,7 @@ impl Report for Plan {
             "changes": changes,
             "changed_answers": changed_answers.collect::<Vec<_>>(),
             "old_rows": old_rows.collect::<Vec<_>>(),
+            "upgrades": self.upgrades,
         })
     }
 }
@@ -366,6 +363,16 @@ fn changes(page: &mut Page, plan: &Plan) {
         line(page, change);
     }
     if !plan.changes.is_empty() {
+        page.gap();
+    }
+    if !plan.upgrades.is_empty() {
+        page.styled(&format!(
+            "{} these definitions are only upgraded with --upgrade:",
+            style("!").yellow().bold()
+        ));
+        for upgrade in &plan.upgrades {
+            page.line(&format!("    {upgrade}"));
+        }
         page.gap();
     }
     if !plan.changed_answers.iter().all(is_source) {

@@ -30,6 +30,8 @@ pub struct DefinitionChanges {
     pub changed_answers: Vec<ChangedAnswers>,
     /// The rows that are removed. They are only counted before the plan is confirmed.
     pub old_rows: Vec<OldRows>,
+    /// The upgrades that copy a history or can change a present lookup, a sentence each. They need the consent of the caller.
+    pub upgrades: Vec<String>,
     /// Whether anything was applied.
     pub applied: bool,
     /// Whether the same request was already applied before. Its changes are not stored, so they cannot be repeated

@@ -7,13 +7,17 @@
 //!   rows, too (`docs/design/definitions.md#created-times-that-follow-from-event-times`);
 //! - from revision 6 on, a pushed correction or deletion states when it was pushed, instead of taking a delay;
 //! - a live row states its commit, since its empty created time would stand for that of the load;
+//! - so does a row of an earlier revision that came when its view was live (`arrivals`);
 //! - all rows have the commit time of the load, since the version served none of them before;
 //! - of rows with the same key and times, the one that was written last wins in both versions. So a row is left out if the version has one
 //!   that is not older, and filling can be repeated. Events are recognized by their commits instead.
 
+mod arrivals;
+mod before_use;
 mod early_corrections;
 mod events;
 mod moved_events;
+mod upgrade;
 
 use std::{
     collections::BTreeMap,
@@ -62,10 +66,15 @@ use lineate_types::{
     ViewDefinition, Withdrawals, phrase,
 };
 
-pub(crate) use self::events::event_origins;
+pub(crate) use self::{
+    arrivals::{Arrivals, SurveyedRows},
+    before_use::{FilledUpTo, TakeSnapshot, VersionFiller},
+    events::event_origins,
+};
 use self::{
     early_corrections::{EarlyCorrections, check_held_copies},
     events::{EventFill, Origins},
+    upgrade::UpgradeFill,
 };
 use super::{CopyGuard, copy_guard::CommittedCopies, progress::report_segments};
 use crate::{
@@ -120,11 +129,13 @@ pub(crate) async fn fill(
     if erased.may_take_replaced_versions(replica, &versions.from) {
         return Err(lineate_state::Refusal::RowsErased.into());
     }
-    let screen = Screen::of(replica, &versions.to, &erased)?;
+    // Rules judge new rows. A version that takes over the rows of its view must answer as the view did.
+    let takes_over = replica.meta().catalog().continues(versions.from.history, versions.to.history);
+    let screen = (!takes_over).then(|| Screen::of(replica, &versions.to, &erased)).transpose()?;
     let (searched, earlier) = (replica.clone(), versions.from.clone());
     let kept =
         tokio::task::spawn_blocking(move || first_commits(&searched, &earlier, |at| at <= up_to)).await??;
-    let held = screen.held.as_ref().map(|held| held.view.clone());
+    let held = screen.as_ref().and_then(|screen| screen.held.as_ref()).map(|held| held.view.clone());
     let reader = Reader::new(versions, replica, &erased, held, kept, snapshot.replaced());
 
     let erasures = erased.erasures().begun();
@@ -133,7 +144,7 @@ pub(crate) async fn fill(
         let policy = LoadPolicy {
             // The earlier version can have rows that were known before an erasure, and stored after it.
             erased: ErasedRows::LeaveOut(&erased),
-            rules: RuleCheck::OfCopies(screen),
+            rules: screen.map_or(RuleCheck::Skipped, RuleCheck::OfCopies),
             timing: WriteTiming::Kept,
             // The reader gives each copy the time from which its original counted.
             dating: Dating::Kept,
@@ -237,9 +248,10 @@ impl Reader {
         progress: &OnProgress,
         cancellation: &Cancellation,
     ) -> Result<ReadRows> {
+        let arrivals = self.arrivals(snapshot, progress)?;
         let mut left_out = 0;
         for range in BucketRange::all() {
-            let left_out_of_range = self.read(snapshot, range, |batch| {
+            let take = |batch: &RecordBatch| -> Result<()> {
                 cancellation.check()?;
                 if let Some(held) = sink.push(batch.clone())?.held {
                     check_held_copies(self, snapshot, range, &held)?;
@@ -247,13 +259,29 @@ impl Reader {
                 let rows = sink.writer.rows();
                 progress(Progress { phase: "reading", done: rows + left_out, total, unit: "rows", rows });
                 Ok(())
-            })?;
+            };
+            let left_out_of_range = match &arrivals {
+                Some(arrivals) => UpgradeFill::read(self, arrivals, snapshot, range, take)?,
+                None => self.read(snapshot, range, take)?,
+            };
             left_out += left_out_of_range;
         }
         let mut notices = self.notices(sink.writer.counts().untimed, sink.writer.rows());
         notices.extend(sink.writer.notices_of_rules(""));
         notices.extend(sink.writer.notice_of_erased(""));
         Ok(ReadRows { left_out, notices })
+    }
+
+    /// When the rows of the earlier version arrived, if its revision has not noted that. Blocks.
+    fn arrivals(&self, snapshot: &Snapshot, progress: &OnProgress) -> Result<Option<Arrivals>> {
+        let Versions { from, to } = &self.versions;
+        if !Arrivals::are_needed(from, to) {
+            return Ok(None);
+        }
+        let counts_from = self.replica.meta().catalog().counts_from_of(to);
+        let rows =
+            SurveyedRows { view: from, counts_from, up_to: snapshot.at(), earliest: snapshot.earliest() };
+        Arrivals::find(&self.replica, &rows, progress).map(Some)
     }
 
     /// Reads the rows of a range of buckets as rows of the new version, and returns how many of them that has already.
@@ -311,6 +339,7 @@ impl Reader {
         let earlier = changes_delay.then(|| present(from)).transpose()?;
         let is_wanted = |key: KeyRef<'_>, rank: &Rank| {
             if withdrawn.has(rank.commit_time)
+                || rank.event_time < snapshot.earliest()
                 || earlier.as_ref().is_some_and(|rows| self.would_overtake_correction(rows, key, rank, up_to))
             {
                 return false;

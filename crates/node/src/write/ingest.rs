@@ -35,7 +35,7 @@ use lineate_state::{
 };
 use lineate_types::{
     Action, EventIdentity, Hash, Notice, NoticeCode, Past, Problem, Requester, SessionPosition, TimestampUs,
-    ViewDefinition, phrase,
+    ViewDefinition, ViewId, phrase,
 };
 
 pub(crate) use self::totals::warning_of_loaded_totals;
@@ -318,6 +318,17 @@ impl Loading<'_> {
         Ok((read, outgrown))
     }
 
+    /// Whether a version that `apply` has filled took over while these files were read for the one before it, and so would lack them.
+    fn misses_successor(&self, view: ViewId, files: &[Hash]) -> bool {
+        let meta = self.replica.meta();
+        let written = meta.catalog().view_by_id(view).filter(|_| self.request.view.version.is_none());
+        let Some(successor) = written.and_then(|written| meta.catalog().filled_successor(written)) else {
+            return false;
+        };
+        // Otherwise the load knows of the successor, and only the earlier version lacks the files.
+        self.request.again || files.iter().any(|file| meta.load_of_file(successor.history, file).is_none())
+    }
+
     /// Whether some files are only read because the view has gained features, given what [`Self::missing`] has returned.
     fn is_for_features(&self, read: &[&Source], known: &BTreeSet<Hash>) -> bool {
         !self.request.again && read.iter().all(|source| known.contains(&source.identity))
@@ -403,6 +414,8 @@ impl Loading<'_> {
         (self.progress)(Progress { phase: "committing", done: 0, total: None, unit: "", rows: 0 });
         let (mut loads, mut searches, mut first_loads, mut notices) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let first_files: Vec<Hash> =
+            written.first().into_iter().flat_map(|first| &first.read).map(|file| file.identity).collect();
         for mut of_version in written {
             if let Some(search) = of_version.search.take() {
                 searches.push((search, of_version.sorted.segments.clone()));
@@ -442,6 +455,9 @@ impl Loading<'_> {
         };
         if first_loads.iter().any(|(view, read)| self.is_no_longer_first(*view, read)) {
             return Ok(None);
+        }
+        if commit.loads.first().is_some_and(|first| self.misses_successor(first.rows.view, &first_files)) {
+            return Err(Refusal::CatalogChanged.into());
         }
 
         let prepared = commit.prepare(self.replica, principal).await?;

@@ -27,7 +27,9 @@ pub use copy_guard::CopyGuard;
 pub use earlier_version::{EarlierVersion, Receiver, receivers};
 pub(crate) use file_withdrawal::FileWithdrawal;
 pub use file_withdrawal::{FileWithdrawalRequest, WithdrawnFile, watched_path};
-pub(crate) use fill::{Versions, event_origins, fill};
+pub(crate) use fill::{
+    Arrivals, FilledUpTo, SurveyedRows, TakeSnapshot, VersionFiller, Versions, event_origins, fill,
+};
 pub use ingest::{
     ComparedFile, ReplayLoad, SourceFile, SourceLoad, SourceRows, UploadedTable, is_read_without_ids,
 };

@@ -19,7 +19,7 @@ pub(super) const MAX_PAUSE: Duration = Duration::from_secs(10);
 pub(crate) struct Pauses(Arc<RwLock<Vec<Weak<Pause>>>>);
 
 /// Pushes to some histories wait until this is dropped or over.
-pub(super) struct Pause {
+pub(crate) struct Pause {
     histories: BTreeSet<HistoryId>,
     since: Instant,
 }

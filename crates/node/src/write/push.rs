@@ -33,8 +33,8 @@ use lineate_state::{
     command::{Command, Reply, Request, SourceStep, Write, WriteTiming},
 };
 use lineate_types::{
-    CountsFrom, FileOptions, HistoryId, Notice, Past, Principal, Revision, SessionPosition, TimestampUs,
-    ViewDefinition, ViewId, limits,
+    CountsFrom, ErrorKind, FileOptions, HistoryId, Notice, Past, Principal, Problem, Revision,
+    SessionPosition, TimestampUs, ViewDefinition, ViewId, limits,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -104,6 +104,8 @@ pub struct Pusher {
     past: Option<Past>,
     /// See [`Self::with_counts_from`].
     counts_from: Option<CountsFrom>,
+    /// See [`Self::naming_version`].
+    names_version: bool,
 }
 
 /// A view version that gets the rows.
@@ -184,7 +186,14 @@ impl Pusher {
             breaches: Arc::default(),
             past: None,
             counts_from: None,
+            names_version: true,
         }
+    }
+
+    /// Says whether the caller has named a version of the view. If not, the push follows the view to a version that `apply` has filled.
+    #[must_use]
+    pub(crate) fn naming_version(self, names_version: bool) -> Self {
+        Self { names_version, ..self }
     }
 
     /// Says what the push does to earlier labels. `None` leaves that to the view.
@@ -476,7 +485,24 @@ impl Pusher {
             complete_push(&self.replica, &self.principal, &mut command, &mut write, &mut turns).await?;
         let _committing = self.commit_lock.read().await;
         turns.check(&self.replica)?;
+        self.check_version_in_use(step.is_some())?;
         Ok(self.submit_complete(command, write, step, claim)?.map(|answered| Ok((answered?, dated))))
+    }
+
+    /// Refuses rows that the version in use would lack, because it took over after this push began. Clients then open the push again, and
+    /// a source prepares its step again. `apply` holds the commit lock while a version takes over.
+    fn check_version_in_use(&self, is_of_source: bool) -> Result<()> {
+        let Some(view) = self.view().filter(|_| is_of_source || !self.names_version) else { return Ok(()) };
+        match self.replica.meta().catalog().filled_successor(view) {
+            None => Ok(()),
+            Some(_) if is_of_source => Err(lineate_state::Refusal::PositionChanged.into()),
+            Some(successor) => {
+                let why = format!(
+                    "{successor} has taken over from {view}; send the rows that were not acknowledged again"
+                );
+                Err(Problem::new(ErrorKind::Unavailable, why).into())
+            }
+        }
     }
 
     fn submit_complete(

@@ -127,7 +127,10 @@ async fn a_plan_counts_the_rows_that_it_reads() {
     events.try_collect::<Vec<_>>().await.expect("loads");
 
     let (mut steps, files) = (Vec::new(), definitions("30d"));
-    let plan = client.plan_with_progress(files.clone(), |step| steps.push(step)).await.expect("plans");
+    let plan = client
+        .plan_with_progress(files.clone(), lineate_client::ApplyOptions::default(), |step| steps.push(step))
+        .await
+        .expect("plans");
     assert_eq!(phases(&steps), ["counting old rows"]);
     assert_eq!((steps[0].total, plan.old_rows[0].rows), (Some(2), 1));
     assert_eq!(plan, client.plan(files).await.expect("plans"));

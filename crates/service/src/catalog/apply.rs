@@ -1,5 +1,7 @@
 //! Plans and applies definition files.
 
+mod affected_inputs;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -81,7 +83,7 @@ struct Prepared {
 
 impl Prepared {
     async fn of(app: &App, request: ApplyRequest) -> Result<Self> {
-        let ApplyRequest { files, plan_only, position, confirmed_version, upgrade } = request;
+        let ApplyRequest { files, plan_only, position, confirmed_version, upgrade, empty } = request;
         let app = &if plan_only { app.clone() } else { app.for_writing()? };
         let requester = parse::requester(app.principal(), position.filter(|_| !plan_only))?;
         let intent = match plan_only {
@@ -91,6 +93,14 @@ impl Prepared {
         let mut read = blocking(move || yaml::read(&files)).await?;
         app.check_project(&read.project)?;
         read.check_counts()?;
+        if upgrade {
+            let exporter = app.clone();
+            read = blocking(move || {
+                affected_inputs::add(&exporter, &mut read);
+                Ok(read)
+            })
+            .await?;
+        }
         results::check_definitions(app, &read)?;
         // A reader must neither learn which connections the server has, nor raise the level of the store.
         let may_write = may_write(app, &read.project);
@@ -103,6 +113,7 @@ impl Prepared {
             true => app.node().definitions().revising(upgrade).await?,
             false => Revising::at(app.node().meta().read().level(), upgrade),
         };
+        let revising = Revising { starts_empty: empty, ..revising };
         let (definitions, query_warnings) = match read.views.iter().any(|view| view.sql.is_some()) {
             true => plan_queries(app.node(), app.sql_engine().await?, read, revising).await?,
             false => (read, BTreeMap::new()),
@@ -168,6 +179,7 @@ fn plan_message(project: &Name, applied: DefinitionChanges, revising: Revising) 
         catalog_version: applied.catalog_version,
         changed_answers: changed_answers.collect(),
         old_rows: old_rows.collect(),
+        upgrades: applied.upgrades,
         latest_revision: revising.latest.number(),
         project: project.to_string(),
     }

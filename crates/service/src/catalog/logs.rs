@@ -9,7 +9,7 @@ use lineate_node::{
 use lineate_state::{
     Refusal,
     catalog::{
-        Catalog, Export, authored,
+        Catalog, Export, Revising, authored,
         watches::{BROKEN_RULES, HELD},
     },
 };
@@ -50,7 +50,8 @@ pub(crate) async fn apply(
     guard: PlanGuard,
 ) -> Result<bool> {
     let definitions = app.node().definitions();
-    let revising = definitions.revising(false).await?;
+    // A prediction must not wait for a copy of its log.
+    let revising = Revising { starts_empty: true, ..definitions.revising(false).await? };
     // In a later catalog, the file could drop a column. That is no reason for `guard` to refuse the caller.
     let guard: PlanGuard = Arc::new(move |before, plan| match before.version() == version {
         true => guard(before, plan),

@@ -80,6 +80,7 @@ async fn begin(node: Node, request: PartsRequest, cancellation: Cancellation) ->
     let PartsRequest { project, name, service, labels, time_column, mode, snapshot, split, targets } =
         request;
     let plan = node.definitions().live_service_plan(project.as_ref(), &service)?;
+    node.definitions().check_revision(&plan.service, &service)?;
     let split = split.map(|rule| Split::parse(&rule, &plan)).transpose()?;
     let mut targets = targets.resolve(&node, node.meta().read().catalog(), &plan)?;
     let read = with_targets(&plan, &targets);

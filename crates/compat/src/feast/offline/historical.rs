@@ -132,7 +132,7 @@ async fn prepare(app: &App, command: &Command, sent: SchemaRef) -> Result<Prepar
         ))
     })?;
 
-    let request = DatasetRequest {
+    let mut request = DatasetRequest {
         project: Some(project.clone()),
         name,
         service: VersionedName { name: service.name.clone(), version: None },
@@ -146,6 +146,9 @@ async fn prepare(app: &App, command: &Command, sent: SchemaRef) -> Result<Prepar
     };
     let definitions = Definitions { services: vec![service], ..Definitions::of_project(project) };
     catalog::apply_definitions(&writer, &definitions).await?;
+    // Feast's rows count from their own times in every revision, so its requests need not wait for an upgrade.
+    let (project, defined) = catalog::snapshot(app, request.project.clone())?;
+    request.service.version = Some(defined.service(&project, &request.service)?.version);
     Ok(Prepared { request, queried, entities, shown })
 }
 

@@ -4,6 +4,7 @@ pub(super) mod annotations;
 mod approvers;
 mod deprecated_views;
 pub(super) mod engine;
+mod fills;
 mod identity;
 mod new_copies;
 mod old_rows;
@@ -19,13 +20,15 @@ use lineate_replica::{Cancellation, Replica};
 use lineate_state::{
     Refusal,
     catalog::{
-        AlsoWritten, Catalog, Change, ChangedAnswers, MovedWrites, Plan, Resolved, Revising, authored,
+        AlsoWritten, Catalog, Change, ChangedAnswers, FillStage, MovedWrites, Plan, Resolved, Revising,
+        VersionFill, authored,
         watches::{Watch, WatchChange},
     },
     command::{Command, Define, Reply},
 };
 use lineate_types::{
-    Action, HistoryId, Name, Notice, NoticeCode, Phrase, Requester, ServiceDefinition, ViewDefinition, phrase,
+    Action, HistoryId, Name, Notice, NoticeCode, Phrase, Requester, SessionPosition, ViewDefinition, ViewId,
+    phrase,
 };
 
 use self::annotations::{AnnotationUpdate, add_to_plan, annotation_updates, assertions};
@@ -33,27 +36,38 @@ use crate::{
     Error, Result,
     api::{Answered, DefinitionChanges, Intent, OldRows, OnProgress, PlanGuard},
     work::copy_fills::CopyFills,
-    write::{RevivalPeriods, warning_of_loaded_totals},
+    write::{Arrivals, FilledUpTo, RevivalPeriods, VersionFiller, Versions, warning_of_loaded_totals},
 };
 
 /// How often a plan is made before giving up, if the catalog changes in the meantime.
 const ATTEMPTS: usize = 3;
+/// How often the last rows are copied into new versions, if further ones come each time before these take over.
+const CATCH_UPS: usize = 8;
 
 /// What a definition file changes.
 struct Planned {
     plan: Plan,
     updates: Vec<AnnotationUpdate>,
     old_rows: Vec<OldRows>,
+    /// The versions that must be filled before anything else is defined.
+    fills: Vec<Versions>,
+    /// The definitions that these fills need first, unless the store has them.
+    beginning: Option<Resolved>,
+    /// What the rows of each upgraded view have shown. Only the first plan of a request reads them.
+    arrivals: BTreeMap<ViewId, Arrivals>,
+    /// What needs `--upgrade`.
+    upgrades: Vec<String>,
     /// The copies of events that must be complete before its services are defined.
     awaited: BTreeSet<HistoryId>,
-    /// Whether it only adds services, one of which reads a copy. That is what an interrupted request leaves.
+    /// Whether it only goes on with fills, or only adds services that read a copy. That is what an interrupted request leaves.
     is_rest: bool,
 }
 
 /// A request to plan or apply a definition file.
 pub(crate) struct Applying {
     pub(crate) replica: Replica,
-    pub(crate) fills: CopyFills,
+    pub(crate) copy_fills: CopyFills,
+    pub(crate) filler: VersionFiller,
     /// The memory that this node has for lookups.
     pub(crate) cache_bytes: u64,
     pub(crate) requester: Requester,
@@ -64,140 +78,231 @@ pub(crate) struct Applying {
     pub(crate) guard: PlanGuard,
 }
 
-/// What a request has applied before its services, which wait for copies of events.
-struct FirstStep {
+/// What a request plans with, on a blocking thread.
+struct Planning {
+    replica: Replica,
+    file: Arc<authored::Definitions>,
+    intent: Intent,
+    revising: Revising,
+    cache_bytes: u64,
+    progress: OnProgress,
+    guard: PlanGuard,
+    /// Whether no part of the file was applied by this request yet.
+    is_first: bool,
+}
+
+/// The plan of a request that takes several commands, as it was before the first one.
+struct FirstPlan {
     /// The changes of the whole file.
     changes: DefinitionChanges,
-    /// The services that were planned, and confirmed if that was needed.
-    services: Vec<ServiceDefinition>,
+    /// The definitions that were planned, and confirmed if that was needed.
+    resolved: Resolved,
+    arrivals: BTreeMap<ViewId, Arrivals>,
 }
 
 impl Applying {
     /// Plans the file and, unless that is all the intent, applies it.
     ///
-    /// If its services read a new copy of events, this takes two commands: the entities and views, and then the services and annotations
-    /// when the copy is complete. Only the second has the position of the request in its session. So a retry does what is left.
+    /// That takes several commands if rows must be copied. Versions that are filled come first, and stay out of use. The other views come
+    /// when these are complete, and the services when the copies of events are. Only the last command has the position of the request in
+    /// its session, and each round plans anew. So a retry, or the same request after a crash, does what is left.
     ///
     /// # Errors
-    /// A definition is wrong or changes what never changes in place, or the plan has to be confirmed; nothing is applied then. If
-    /// events cannot be copied, the views stay.
+    /// A definition is wrong or changes what never changes in place, the plan has to be confirmed, or the disk lacks room for it; nothing
+    /// is applied then. If rows cannot be copied, the earlier commands stay.
     pub(crate) async fn run(&self, cancellation: &Cancellation) -> Result<DefinitionChanges> {
         let Self { replica, requester, intent, .. } = self;
         let repeated = DefinitionChanges { applied: true, repeated: true, ..DefinitionChanges::default() };
-        let (mut attempt, mut first_step) = (1, None::<FirstStep>);
+        let (mut attempt, mut catch_ups) = (1, 0);
+        let (mut first_plan, mut filled) = (None::<FirstPlan>, FilledUpTo::new());
         loop {
-            let planned = self.plan().await;
+            let planned = self.plan(first_plan.is_none()).await;
             // Asked after planning: if a copy of this request was applied in between, there is nothing left to change.
             if *intent != Intent::Plan
                 && replica.answer_if_repeated(requester, |reply| *reply == Reply::Done).await?.is_some()
             {
                 return Ok(repeated);
             }
-            let Planned { mut plan, updates, old_rows, awaited, is_rest } = planned?;
+            let Planned {
+                mut plan,
+                updates,
+                old_rows,
+                fills,
+                beginning,
+                arrivals,
+                upgrades,
+                awaited,
+                is_rest,
+            } = planned?;
             let changes = DefinitionChanges {
                 catalog_version: plan.catalog_version,
                 changes: std::mem::take(&mut plan.changes),
                 changed_answers: std::mem::take(&mut plan.changed_answers),
                 old_rows,
+                upgrades,
                 ..DefinitionChanges::default()
             };
-            match &first_step {
-                Some(first_step) => first_step.check_rest(&plan.resolved)?,
-                None if *intent == Intent::Plan || (plan.is_empty() && updates.is_empty()) => {
-                    return Ok(changes);
-                }
-                None => check_confirmed(*intent, &changes, is_rest)?,
+            let is_empty = plan.is_empty() && updates.is_empty() && fills.is_empty();
+            match &first_plan {
+                Some(first_plan) => first_plan.check_rest(&plan.resolved)?,
+                None if *intent == Intent::Plan || is_empty => return Ok(changes),
+                None => self.check_allowed(&changes, &fills, is_rest)?,
             }
             replica.commands.check_space()?;
             let needed = plan.resolved.level_in(replica.meta().catalog());
             replica.require_level(needed).await?;
-            let outcome = if awaited.is_empty() {
-                match self.define(plan, &updates).await {
-                    Ok(answered) if answered.repeated => return Ok(repeated),
-                    Ok(_) => {
-                        let changes = first_step.map_or(changes, |first_step| first_step.changes);
-                        return Ok(DefinitionChanges { applied: true, ..changes });
-                    }
-                    Err(error) => Err(error),
-                }
+
+            let whole = FirstPlan { changes, resolved: plan.resolved.clone(), arrivals };
+            let has_first_pass = fills.iter().all(|versions| filled.contains_key(&versions.to.id));
+            let outcome = if !has_first_pass {
+                // That can take long, so the next round plans anew.
+                self.begin_fills(plan.catalog_version, beginning, &fills, &mut filled, cancellation)
+                    .await
+                    .map(|()| None)
             } else {
-                self.define_views(plan).await
+                let arrivals = &first_plan.as_ref().unwrap_or(&whole).arrivals;
+                let _pause = match fills.is_empty() {
+                    true => None,
+                    false => Some(
+                        self.filler
+                            .catch_up(&fills, &mut filled, cancellation)
+                            .await
+                            .map_err(fills::not_filled)?,
+                    ),
+                };
+                for versions in &fills {
+                    let completed = fills::completed(versions, &filled, arrivals.get(&versions.to.id));
+                    plan.resolved.fills.get_or_insert_default().push(completed);
+                }
+                match awaited.is_empty() {
+                    true => self
+                        .define(plan.catalog_version, plan.resolved, &updates, requester.position)
+                        .await
+                        .map(Some),
+                    false => self.define_views(plan).await.map(|()| None),
+                }
             };
             match outcome {
-                Ok(services) => {
-                    first_step.get_or_insert(FirstStep { changes, services });
-                    new_copies::wait(replica, &self.fills, &awaited, &self.progress, cancellation).await?;
+                Ok(Some(answered)) if answered.repeated => return Ok(repeated),
+                Ok(Some(_)) => {
+                    return Ok(DefinitionChanges { applied: true, ..first_plan.unwrap_or(whole).changes });
+                }
+                Ok(None) => {
+                    first_plan.get_or_insert(whole);
+                    if has_first_pass {
+                        new_copies::wait(replica, &self.copy_fills, &awaited, &self.progress, cancellation)
+                            .await?;
+                    }
                 }
                 // A plan that was confirmed is refused in the next round: it is of another version by then.
                 Err(Error::Refused(Refusal::CatalogChanged)) if attempt < ATTEMPTS => attempt += 1,
+                Err(Error::Refused(Refusal::PositionChanged)) if catch_ups < CATCH_UPS => catch_ups += 1,
+                Err(Error::Refused(Refusal::PositionChanged)) => {
+                    let why = "the views got rows faster than their new versions could be filled; pause their writers";
+                    return Err(fills::not_filled(lineate_state::Error::Conflict(why.into()).into()));
+                }
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Planning runs on a blocking thread, because files may be large and annotations are read from the disk.
-    async fn plan(&self) -> Result<Planned> {
+    async fn plan(&self, is_first: bool) -> Result<Planned> {
         for view in &self.file.views {
             let checked = view.file_options()?.iter().try_for_each(lineate_intake::check_file_options);
             checked.map_err(|cause| Error::Invalid(format!("view `{}`: files: {cause}", view.name)))?;
         }
-        let (replica, file, progress) = (self.replica.clone(), self.file.clone(), self.progress.clone());
-        let (intent, revising, cache_bytes) = (self.intent, self.revising, self.cache_bytes);
-        let guard = self.guard.clone();
-        tokio::task::spawn_blocking(move || {
-            planned(&replica, &file, intent, revising, cache_bytes, &progress, &guard)
-        })
-        .await?
+        let planning = Planning {
+            replica: self.replica.clone(),
+            file: self.file.clone(),
+            intent: self.intent,
+            revising: self.revising,
+            cache_bytes: self.cache_bytes,
+            progress: self.progress.clone(),
+            guard: self.guard.clone(),
+            is_first,
+        };
+        tokio::task::spawn_blocking(move || planned(&planning)).await?
     }
 
-    /// Applies a whole plan.
-    async fn define(&self, mut plan: Plan, updates: &[AnnotationUpdate]) -> Result<Answered> {
-        let (commands, Requester { principal, position }) = (&self.replica.commands, &self.requester);
-        approvers::register(&self.replica, &self.file, &mut plan.resolved).await?;
-        let _held = crate::write::moves::hold_pushes(&self.replica, &plan.resolved.views).await;
-        let notes: Vec<String> =
-            plan.resolved.watches.iter().flatten().map(WatchChange::description).collect();
+    /// Checks that the caller has agreed to a plan, and that there is room for it.
+    fn check_allowed(&self, changes: &DefinitionChanges, fills: &[Versions], is_rest: bool) -> Result<()> {
+        if !changes.upgrades.is_empty() && !self.revising.upgrade {
+            return Err(fills::needs_upgrade(&changes.upgrades));
+        }
+        check_confirmed(self.intent, changes, is_rest)?;
+        if fills.is_empty() { Ok(()) } else { fills::check_space(&self.replica, fills) }
+    }
+
+    /// Defines the versions that are filled, and copies the rows that there are now.
+    async fn begin_fills(
+        &self,
+        catalog_version: u64,
+        beginning: Option<Resolved>,
+        fills: &[Versions],
+        filled: &mut FilledUpTo,
+        cancellation: &Cancellation,
+    ) -> Result<()> {
+        if let Some(resolved) = beginning {
+            self.define(catalog_version, resolved, &[], None).await?;
+        }
+        self.filler.copy(fills, filled, cancellation).await.map_err(fills::not_filled)
+    }
+
+    /// Applies definitions with one command.
+    async fn define(
+        &self,
+        catalog_version: u64,
+        mut resolved: Resolved,
+        updates: &[AnnotationUpdate],
+        position: Option<SessionPosition>,
+    ) -> Result<Answered> {
+        let (commands, principal) = (&self.replica.commands, &self.requester.principal);
+        approvers::register(&self.replica, &self.file, &mut resolved).await?;
+        // In the order in which a push takes them.
+        let _held = crate::write::moves::hold_pushes(&self.replica, &resolved.views).await;
+        let _writers = fills::hold_writers(&self.replica, &resolved).await;
+        let notes: Vec<String> = resolved.watches.iter().flatten().map(WatchChange::description).collect();
         let texts = updates.iter().filter_map(|change| change.text.as_deref());
         let texts: Vec<&[u8]> = texts.chain(notes.iter().map(String::as_str)).map(str::as_bytes).collect();
         let texts = commands.store_texts(principal, &texts).await?;
         for (change, note) in
-            plan.resolved.watches.iter_mut().flatten().rev().zip(texts.commitments().iter().rev())
+            resolved.watches.iter_mut().flatten().rev().zip(texts.commitments().iter().rev())
         {
             change.note = Some(*note);
         }
         let assertions = assertions(&self.file.project, updates, texts.commitments());
-        let has_copies = plan.resolved.views.iter().any(|view| view.copy().is_some());
-        let define = Define { catalog_version: plan.catalog_version, resolved: plan.resolved, assertions };
-        let answered = commands.propose_with_texts(texts, *position, Command::Define(define)).await?;
+        let has_copies = resolved.views.iter().any(|view| view.copy().is_some());
+        let define = Define { catalog_version, resolved, assertions };
+        let answered = commands.propose_with_texts(texts, position, Command::Define(define)).await?;
         if has_copies {
-            self.fills.request();
+            self.copy_fills.request();
         }
         Ok(answered)
     }
 
-    /// Applies the entities and views of a plan, and returns its services.
-    async fn define_views(&self, plan: Plan) -> Result<Vec<ServiceDefinition>> {
-        let Plan { catalog_version, mut resolved, .. } = plan;
-        let services = std::mem::take(&mut resolved.services);
-        // They come with the services.
-        resolved.watches = None;
-        if !has_only_services(&resolved) {
-            let _held = crate::write::moves::hold_pushes(&self.replica, &resolved.views).await;
-            let define = Define { catalog_version, resolved, assertions: Vec::new() };
-            self.replica.commands.propose(&self.requester.principal, None, Command::Define(define)).await?;
+    /// Applies the entities and views of a plan, and lets its filled versions take over.
+    async fn define_views(&self, plan: Plan) -> Result<()> {
+        // Watches come with the services.
+        let resolved = Resolved { services: Vec::new(), watches: None, ..plan.resolved };
+        if resolved != Resolved::default() {
+            self.define(plan.catalog_version, resolved, &[], None).await?;
         }
-        Ok(services)
+        Ok(())
     }
 }
 
-impl FirstStep {
+impl FirstPlan {
     /// Checks that a later plan has nothing that the first one did not have.
     fn check_rest(&self, rest: &Resolved) -> Result<()> {
-        match has_only_services(rest) && rest.services.iter().all(|service| self.services.contains(service)) {
+        let Resolved { entities, views, services, .. } = &self.resolved;
+        let was_planned = rest.entities.iter().all(|entity| entities.contains(entity))
+            && rest.views.iter().all(|view| views.contains(view))
+            && rest.services.iter().all(|service| services.contains(service));
+        match was_planned {
             true => Ok(()),
             false => Err(Error::State(lineate_state::Error::Conflict(
-                "the views were applied, but not the services, because their definitions changed while events were copied; \
-                 apply the file again"
+                "views were applied, but not the services, because definitions changed while rows were copied; apply the file again"
                     .into(),
             ))),
         }
@@ -258,7 +363,7 @@ pub(crate) async fn set_default_project(
 }
 
 /// Describes the changes for programs that write to a view (`write::receivers`).
-fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<Phrase> {
+fn of_writers(moved: &MovedWrites, is_filled: bool, has_rows: impl Fn(HistoryId) -> bool) -> Vec<Phrase> {
     let MovedWrites { view: name, to, from, from_history, also } = moved;
     let running = phrase!(
         "a {push} that is running writes to {from} and not to {to} until it is started again";
@@ -274,7 +379,15 @@ fn of_writers(moved: &MovedWrites, has_rows: impl Fn(HistoryId) -> bool) -> Vec<
             phrase!("{view} has no rows and gets none, so {read_by} has no values of it")
         }
     };
-    has_rows(*from_history).then_some(running).into_iter().chain(also.iter().map(of_version)).collect()
+    // A push goes on with a version that was filled.
+    let running = Some(running).filter(|_| has_rows(*from_history) && !is_filled);
+    running.into_iter().chain(also.iter().map(of_version)).collect()
+}
+
+/// Whether a fill copies the rows of the history that writes are moved from.
+fn is_fill_of(catalog: &Catalog, fill: &VersionFill, moved: &MovedWrites) -> bool {
+    fill.stage == FillStage::Begun
+        && catalog.view_by_id(fill.from).is_some_and(|from| from.history == moved.from_history)
 }
 
 /// Returns a warning if a view gets an event time after it got rows without one.
@@ -319,15 +432,9 @@ fn new_positions(replica: &Replica, resolved: &Resolved) -> Vec<ChangedAnswers> 
     resolved.watches.iter().flatten().filter_map(new_position).collect()
 }
 
-fn planned(
-    replica: &Replica,
-    file: &authored::Definitions,
-    intent: Intent,
-    revising: Revising,
-    cache_bytes: u64,
-    progress: &OnProgress,
-    guard: &PlanGuard,
-) -> Result<Planned> {
+fn planned(planning: &Planning) -> Result<Planned> {
+    let Planning { replica, file, progress, guard, .. } = planning;
+    let Planning { intent, revising, cache_bytes, is_first, .. } = *planning;
     // A copy, because planning a large file takes long, and no command could be applied meanwhile.
     let catalog = replica.meta().catalog().clone();
     let with_agents = approvers::with_agents(replica, &catalog, file)?;
@@ -357,7 +464,8 @@ fn planned(
     let added: BTreeSet<&Name> = plan.resolved.views.iter().map(|view| &view.name).collect();
     for moved in &plan.moved_writes {
         if let Some(change) = of_views.get_mut(&moved.to) {
-            change.breaks.extend(of_writers(moved, |history| rows.history(history).is_some()));
+            let is_filled = plan.fills.iter().any(|fill| is_fill_of(&catalog, fill, moved));
+            change.breaks.extend(of_writers(moved, is_filled, |history| rows.history(history).is_some()));
             if rows.history(moved.from_history).is_some() {
                 let effects = catalog.effects_on_derived_views(moved.from_history, &added);
                 change.breaks.extend(effects.into_iter().map(Phrase::from));
@@ -376,10 +484,22 @@ fn planned(
         old_rows = counted.collect::<Result<_>>()?;
         old_rows.retain(|old| old.rows > 0);
     }
+    let upgrades = fills::upgrades_with_rows(replica, std::mem::take(&mut plan.upgrades));
+    let fills = fills::take(replica, &catalog, &mut plan)?;
+    let beginning = fills::beginning(&catalog, file, &plan.resolved, &fills);
+    let mut arrivals = BTreeMap::new();
+    // An `apply` without consent is refused, and need not read the rows for that.
+    if is_first && (intent == Intent::Plan || revising.upgrade) {
+        for versions in &fills {
+            let found = fills::describe_upgrade(replica, file, versions, &mut plan.changes, progress)?;
+            arrivals.extend(found.map(|found| (versions.to.id, found)));
+        }
+    }
     let awaited = new_copies::awaited(&catalog, &plan.resolved);
     let features = plan.resolved.services.iter().flat_map(|service| &service.features);
     let mut read = features.filter_map(|feature| catalog.view_by_id(feature.view));
+    let reads_copy = read.any(|view| view.read_history() != view.recorded_history());
     let is_rest =
-        has_only_services(&plan.resolved) && read.any(|view| view.read_history() != view.recorded_history());
-    Ok(Planned { plan, updates, old_rows, awaited, is_rest })
+        (has_only_services(&plan.resolved) && reads_copy) || (!fills.is_empty() && beginning.is_none());
+    Ok(Planned { plan, updates, old_rows, fills, beginning, arrivals, upgrades, awaited, is_rest })
 }

@@ -4,7 +4,7 @@ use lineate_replica::Replica;
 use lineate_state::catalog::{Catalog, Revising, authored};
 use lineate_types::{Notice, Severity};
 
-use super::{deprecated_views, engine::Engine, identity};
+use super::{deprecated_views, engine::Engine, fills, identity};
 use crate::Result;
 
 /// The catalog before and after some definitions that are not applied.
@@ -22,6 +22,11 @@ impl Unapplied {
     pub(crate) fn of(replica: &Replica, file: &authored::Definitions, revising: Revising) -> Result<Self> {
         let stored = replica.meta().catalog().clone();
         let mut plan = stored.plan_revising(file, &Engine(replica.expressions), revising)?;
+        // An upgraded view has no rows before it is applied.
+        let upgrades = fills::upgrades_with_rows(replica, std::mem::take(&mut plan.upgrades));
+        if !upgrades.is_empty() && !plan.fills.is_empty() {
+            return Err(fills::needs_upgrade(&upgrades));
+        }
         plan.resolved.views.iter().try_for_each(|view| identity::check(replica, &stored, view))?;
         deprecated_views::warn(replica, &stored, file, &mut plan);
         let warnings = plan.changes.iter().flat_map(|change| {

@@ -445,6 +445,7 @@ impl<'a> WritesHandle<'a> {
             principal.clone(),
             receivers,
             reading,
-        ))
+        )
+        .naming_version(view.version.is_some()))
     }
 }

@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use lineate_replica::read::ServicePlan;
-use lineate_state::catalog::{ExpressionEngine, Revising, authored};
-use lineate_types::{Name, NodeKind, NodeRef, Requester, Revision, VersionedName};
+use lineate_state::catalog::{ExpressionEngine, Reviewer, Revising, authored};
+use lineate_types::{
+    ErrorCode, ErrorKind, Name, NodeKind, NodeRef, Problem, Requester, Revision, ServiceDefinition,
+    VersionedName, phrase,
+};
 
 use crate::{
     Error, Result,
     api::{DefinitionChanges, Intent, OnProgress, PlanGuard, Progress},
     meta::{self, Annotations, Applying, Removable, RemovedNodes, RetiredServices, Scope},
-    node::Node,
+    node::{Inner, Node},
+    write::{TakeSnapshot, VersionFiller},
 };
 
 /// Applies, reads and removes definitions. Returned by [`Node::definitions`].
@@ -93,6 +98,26 @@ impl DefinitionsHandle<'_> {
     /// What reviews the expressions of definitions.
     pub fn expression_engine(self) -> impl ExpressionEngine + use<> {
         meta::Engine(self.node.inner.replica.expressions)
+    }
+
+    /// Checks that a new training set may be made of a service. `wanted` is how the request names it.
+    ///
+    /// # Errors
+    /// The service or a view that it reads is affected by a fault of its revision, and the request names no version.
+    pub fn check_revision(self, service: &ServiceDefinition, wanted: &VersionedName) -> Result<()> {
+        // While a cluster has nodes of the previous release, nothing can be upgraded.
+        let level = self.node.inner.replica.meta().level();
+        if wanted.version.is_some() || Revising::latest_at(level) != Revision::LATEST {
+            return Ok(());
+        }
+        let reviewer = Reviewer { catalog: &self.node.catalog(), engine: &self.expression_engine() };
+        let Some(warning) = reviewer.outdated_service(service) else { return Ok(()) };
+        let why = phrase!(
+            "no training set is made of service `{}`: {fault}; to take its values as they are, name its version, `{service}`",
+            service.name;
+            fault = warning.message
+        );
+        Err(Problem::new(ErrorKind::Conflict, why).with_code(ErrorCode::NeedsUpgrade).into())
     }
 
     /// Sets the project of names that are given without one.
@@ -284,11 +309,24 @@ impl DefinitionsHandle<'_> {
         progress: OnProgress,
         guard: PlanGuard,
     ) -> Result<DefinitionChanges> {
+        let (node, Inner { replica, pauses, background, .. }) = (self.node.clone(), self.node.inner.as_ref());
+        let take_snapshot: TakeSnapshot = Arc::new(move |histories| {
+            let node = node.clone();
+            async move { node.reads().snapshot(None, &histories).await }.boxed()
+        });
+        let filler = VersionFiller {
+            replica: replica.clone(),
+            pauses: pauses.clone(),
+            take_snapshot,
+            principal: requester.principal.clone(),
+            progress: progress.clone(),
+        };
         let applying = Applying {
+            filler,
             guard,
             revising,
-            replica: self.node.inner.replica.clone(),
-            fills: self.node.inner.background.copy_filler.fills.clone(),
+            replica: replica.clone(),
+            copy_fills: background.copy_filler.fills.clone(),
             cache_bytes: self.node.lookups().cache_stats().capacity_bytes,
             requester,
             file: Arc::new(file),

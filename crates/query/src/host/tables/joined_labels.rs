@@ -43,7 +43,9 @@ impl JoinedLabels {
         labels: &SchemaRef,
         time_column: &str,
     ) -> Result<Self> {
-        let service = session.catalog.live_service(&session.project_of(service)?, &versioned(service)?)?;
+        let (project, wanted) = (session.project_of(service)?, versioned(service)?);
+        let service = session.catalog.live_service(&project, &wanted)?;
+        session.served.node.definitions().check_revision(service, &wanted)?;
         let service = Arc::new(ServicePlan::of(&session.catalog, service, Some(expression::compile))?);
         let schema = joined_schema(&service, labels, time_column)?;
         Ok(Self { session: session.clone(), service, time_column: time_column.to_owned(), schema })

@@ -1,0 +1,210 @@
+//! The part of a plan that copies rows into new versions: what it needs, and the commands around it.
+
+use lineate_replica::Replica;
+use lineate_state::catalog::{
+    Catalog, Change, FillStage, Plan, Resolved, Upgrade, VersionFill, authored,
+    watches::{Watch, WatchChange},
+};
+use lineate_types::{Action, ErrorCode, ErrorKind, HasKind, Problem, TimestampUs, ViewDefinition, phrase};
+use tokio::sync::OwnedRwLockWriteGuard;
+
+use crate::{
+    Error, Result,
+    api::OnProgress,
+    write::{Arrivals, FilledUpTo, SurveyedRows, Versions},
+};
+
+/// The most loads that a plan names for one view.
+const NAMED_LOADS: usize = 20;
+
+/// Returns the versions that get copies. Leaves only the other fills in the plan, as a part of its command.
+pub(super) fn take(replica: &Replica, catalog: &Catalog, plan: &mut Plan) -> Result<Vec<Versions>> {
+    let (mut copied, mut given_up) = (Vec::new(), Vec::new());
+    for fill in std::mem::take(&mut plan.fills) {
+        let find = |id| {
+            let planned = plan.resolved.views.iter().find(|view| view.id == id);
+            let found = planned.or_else(|| catalog.view_by_id(id)).cloned();
+            found.ok_or_else(|| Error::Internal("a plan fills a version that it does not know".into()))
+        };
+        let versions = Versions { from: find(fill.from)?, to: find(fill.to)? };
+        if fill.stage == FillStage::GivenUp {
+            given_up.push(fill);
+        } else if catalog.is_unfilled(fill.to) || replica.rows().history(versions.from.history).is_some() {
+            copied.push(versions);
+        }
+    }
+    plan.resolved.fills = Some(given_up).filter(|fills| !fills.is_empty());
+    Ok(copied)
+}
+
+/// Says in the change of an upgraded view from when its rows will count. Returns what the rows have shown. Blocks.
+pub(super) fn describe_upgrade(
+    replica: &Replica,
+    file: &authored::Definitions,
+    Versions { from, to }: &Versions,
+    changes: &mut [Change],
+    progress: &OnProgress,
+) -> Result<Option<Arrivals>> {
+    if !Arrivals::are_needed(from, to) {
+        return Ok(None);
+    }
+    let stated = file.views.iter().find(|view| view.name == to.name).and_then(|view| view.counts_from);
+    let counts_from = stated.or_else(|| replica.meta().catalog().counts_from_of(from));
+    let rows = SurveyedRows { view: from, counts_from, up_to: TimestampUs::MAX, earliest: TimestampUs::MIN };
+    let arrivals = Arrivals::find(replica, &rows, progress)?;
+
+    let title = to.to_string();
+    let Some(change) = changes.iter_mut().find(|change| change.what == "view" && change.name == title) else {
+        return Ok(Some(arrivals));
+    };
+    change.breaks.push(match arrivals.live_since {
+        Some(commit) => {
+            let since = replica.commands.clock_corrections().time_of(commit);
+            phrase!("it has been live since {since}, so rows from then on count from their arrival")
+        }
+        None => "its rows are history, and keep their own times".into(),
+    });
+    if !arrivals.history_loads.is_empty() {
+        let named: Vec<String> = arrivals
+            .history_loads
+            .values()
+            .take(NAMED_LOADS)
+            .map(|load| format!("load:l{}", load.0))
+            .collect();
+        let more = arrivals.history_loads.len() - named.len();
+        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+        change.breaks.push(phrase!(
+            "these loads keep their own times, as copies or because most of their rows came over a week late: {}{more}",
+            named.join(", ")
+        ));
+    }
+    Ok(Some(arrivals))
+}
+
+/// Leaves out the upgrades of definitions without rows. Those copy nothing, and change no lookup.
+pub(super) fn upgrades_with_rows(replica: &Replica, upgrades: Vec<Upgrade>) -> Vec<String> {
+    let rows = replica.rows();
+    let has_rows =
+        |upgrade: &Upgrade| upgrade.histories.iter().any(|history| rows.history(*history).is_some());
+    upgrades.into_iter().filter(has_rows).map(|upgrade| upgrade.text).collect()
+}
+
+/// The error for upgrades that the caller has not agreed to.
+pub(super) fn needs_upgrade(upgrades: &[String]) -> Error {
+    let why = phrase!(
+        "nothing was applied: {}; look at the plan, then run {upgrade} (docs/upgrading.md#revisions)",
+        upgrades.join("; ");
+        upgrade = Action::apply_upgrade()
+    );
+    Problem::new(ErrorKind::Conflict, why).with_code(ErrorCode::NeedsUpgrade).into()
+}
+
+/// Checks that this node has room for the copies, before anything is defined.
+///
+/// # Errors
+/// The disk is too full.
+pub(super) fn check_space(replica: &Replica, all: &[Versions]) -> Result<()> {
+    let bytes_of = |view: &ViewDefinition| -> u64 {
+        let rows = replica.rows();
+        let Some(history) = rows.history(view.history) else { return 0 };
+        let sealed =
+            history.sealed.values().map(|run| run.segment.segment_bytes + run.segment.key_index_bytes);
+        sealed.chain(history.unsealed().map(|(_, run)| run.rows.bytes() as u64)).sum()
+    };
+    let mut needed: u64 = 0;
+    for Versions { from, to } in all {
+        // The aggregates by second keys get new copies of the events, too. An interrupted fill has a part of its rows already.
+        let second_keys: Vec<ViewDefinition> =
+            replica.meta().catalog().copies_of(from.history).into_iter().cloned().collect();
+        let stored = bytes_of(from) + second_keys.iter().map(bytes_of).sum::<u64>();
+        // A fifth more leaves room for a column of created times.
+        needed += (stored + stored / 5).saturating_sub(bytes_of(to));
+    }
+    replica.blobs.check_space_for(needed).map_err(|error| {
+        let why = phrase!("nothing was applied, because the new versions need copies of their rows: {error}");
+        Problem::new(error.kind(), why).into()
+    })
+}
+
+/// Returns the definitions that must exist before rows are copied, or `None` if they do.
+///
+/// These are the written views, up to the last one that is filled. All others wait, since a derived view would be refreshed from a part
+/// of its input. The copies are dated by the `counts_from` of the file, so that comes now, too.
+pub(super) fn beginning(
+    catalog: &Catalog,
+    file: &authored::Definitions,
+    resolved: &Resolved,
+    all: &[Versions],
+) -> Option<Resolved> {
+    let is_new = |versions: &&Versions| !catalog.is_unfilled(versions.to.id);
+    let begin =
+        |Versions { from, to }: &Versions| VersionFill { to: to.id, from: from.id, stage: FillStage::Begun };
+    let fills: Vec<VersionFill> = all.iter().filter(is_new).map(begin).collect();
+    let last = fills.iter().map(|fill| fill.to).max();
+    // Ids have no gaps, so the views before the last one come with it.
+    let views: Vec<ViewDefinition> =
+        resolved.views.iter().filter(|view| Some(view.id) <= last).cloned().collect();
+
+    let filled = file.views.iter().filter(|view| all.iter().any(|versions| versions.to.name == view.name));
+    let settings =
+        filled.filter_map(|view| catalog.with_dating_settings(&file.project, view)).map(Watch::View);
+    let change = |watch: Watch| WatchChange {
+        project: file.project.clone(),
+        name: watch.name(),
+        watch: Some(watch),
+        note: None,
+    };
+    let watches: Vec<WatchChange> = settings.map(change).collect();
+    (!fills.is_empty() || !watches.is_empty()).then(|| Resolved {
+        entities: resolved.entities.clone(),
+        views,
+        services: Vec::new(),
+        watches: Some(watches).filter(|watches| !watches.is_empty()),
+        fills: Some(fills).filter(|fills| !fills.is_empty()),
+    })
+}
+
+/// The end of a fill, for the command with which its version takes over.
+pub(super) fn completed(
+    versions: &Versions,
+    filled: &FilledUpTo,
+    arrivals: Option<&Arrivals>,
+) -> VersionFill {
+    let stage = FillStage::Complete {
+        // The state refuses a version that was not filled.
+        up_to: filled.get(&versions.to.id).copied().unwrap_or(TimestampUs::MIN),
+        first_write: arrivals.and_then(|arrivals| arrivals.first_write),
+        live_since: arrivals.and_then(|arrivals| arrivals.live_since),
+    };
+    VersionFill { to: versions.to.id, from: versions.from.id, stage }
+}
+
+/// Keeps the writers of the versions that take over from queueing a command, until the result is dropped. Afterwards they see that the
+/// name of their view stands for another history.
+pub(super) async fn hold_writers(replica: &Replica, resolved: &Resolved) -> Vec<OwnedRwLockWriteGuard<()>> {
+    let mut held = Vec::new();
+    let completed =
+        resolved.fills.iter().flatten().filter(|fill| matches!(fill.stage, FillStage::Complete { .. }));
+    // In the order of their ids, so that two requests do not wait for each other.
+    let mut views: Vec<ViewDefinition> =
+        completed.filter_map(|fill| replica.meta().catalog().view_by_id(fill.to).cloned()).collect();
+    views.sort_unstable_by_key(|view| view.id);
+    for view in views {
+        held.push(replica.event_turns.commit_lock(&view).write_owned().await);
+    }
+    held
+}
+
+/// Adds what stays after a fill has failed, and the ways on.
+pub(super) fn not_filled(error: Error) -> Error {
+    if matches!(error, Error::Cancelled) {
+        return error;
+    }
+    let why = phrase!(
+        "{cause}; the earlier versions still answer and take writes, so apply the file again to go on, or with {empty} to do \
+         without their rows";
+        cause = error.phrase(),
+        empty = Action::option_empty()
+    );
+    Problem::new(error.kind(), why).into()
+}

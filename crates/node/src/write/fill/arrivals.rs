@@ -1,0 +1,353 @@
+//! Finds out from when the rows of an earlier revision were served (`docs/design/definitions.md#upgrading-a-history`).
+//!
+//! Such a view has not noted when it became live, and its rows count from their own times. But each row still has its commit time. So an
+//! upgrade can apply the rule of time afterwards: history keeps its times, and a later row states its commit.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use lineate_replica::{
+    Replica,
+    read::{ViewRows, WantedRows},
+};
+use lineate_segment::{Rank, run::KeyRef, segment::TimeRange, versions::RowOrder};
+use lineate_state::{LoadId, catalog::sources::Origin, command::LoadKind, meta::Meta};
+use lineate_types::{
+    BucketRange, ClockCorrections, CountsFrom, DurationUs, HistoryId, Revision, TimestampUs, ViewDefinition,
+};
+
+use super::Present;
+use crate::{
+    Result,
+    api::{OnProgress, Progress},
+};
+
+/// A load into a live view is late history if most of its new rows would count so much after their own times.
+const LATE: DurationUs = DurationUs(7 * 24 * 60 * MINUTE_US);
+const MINUTE_US: i64 = 60_000_000;
+
+/// When the rows of one history arrived. All times are commit times.
+pub(crate) struct Arrivals {
+    /// The first write to any version of the view.
+    pub(crate) first_write: Option<TimestampUs>,
+    /// The first live write.
+    pub(crate) live_since: Option<TimestampUs>,
+    /// The loads into the live view whose new rows keep their own times, since they are history or copies.
+    pub(crate) history_loads: BTreeMap<TimestampUs, LoadId>,
+    /// For each load that has replaced another one, the commit of the first one in its place.
+    replaced: BTreeMap<TimestampUs, TimestampUs>,
+    /// The loads whose rows take the place of earlier versions, also for earlier labels.
+    repairs: BTreeSet<TimestampUs>,
+    order: RowOrder,
+    corrections: ClockCorrections,
+}
+
+/// What one pass over the times of the rows finds.
+#[derive(Default)]
+struct Survey {
+    /// The first arrival of a row that happened after the first write.
+    first_fresh: Option<TimestampUs>,
+    /// For each minute after the first write, the last arrival of a row that happened before that write. Only for a topic.
+    backlog: BTreeMap<i64, TimestampUs>,
+    /// For each load after the first write, how many more of its new rows are late than in time.
+    late_surplus: BTreeMap<TimestampUs, i64>,
+}
+
+/// The stored rows that are looked at.
+pub(crate) struct SurveyedRows<'a> {
+    pub(crate) view: &'a ViewDefinition,
+    /// The `counts_from` of the view.
+    pub(crate) counts_from: Option<CountsFrom>,
+    /// The last commit time.
+    pub(crate) up_to: TimestampUs,
+    /// The least event time.
+    pub(crate) earliest: TimestampUs,
+}
+
+impl Arrivals {
+    /// Whether copies from one version to another need them.
+    pub(crate) fn are_needed(from: &ViewDefinition, to: &ViewDefinition) -> bool {
+        // The rows of a table without times count from their arrival already.
+        to.can_be_live() && !from.can_be_live() && from.computation.is_none() && !from.is_timeless()
+    }
+
+    /// Reads the times of all wanted rows, but no values. Blocks.
+    ///
+    /// # Errors
+    /// A segment is missing or damaged.
+    pub(crate) fn find(replica: &Replica, rows: &SurveyedRows<'_>, progress: &OnProgress) -> Result<Self> {
+        let view = rows.view;
+        let mut arrivals = Self {
+            first_write: first_write(replica, view),
+            live_since: None,
+            history_loads: BTreeMap::new(),
+            replaced: replaced_commits(&replica.meta(), view.history),
+            repairs: BTreeSet::new(),
+            order: RowOrder::in_revision(view, Revision::LATEST),
+            corrections: replica.commands.clock_corrections(),
+        };
+        let Some(first_write) =
+            arrivals.first_write.filter(|_| rows.counts_from != Some(CountsFrom::OwnTime))
+        else {
+            return Ok(arrivals);
+        };
+        let survey = arrivals.survey(replica, rows, first_write, progress)?;
+        arrivals.live_since = survey.live_since();
+
+        let meta = replica.meta();
+        for (id, load) in meta.loads_of(view.history).filter(|(_, load)| meta.withdrawn_at(load).is_none()) {
+            let commit = load.commit_time;
+            if load.kind().fills_values() || load.restates.is_some() {
+                arrivals.repairs.insert(commit);
+            }
+            let is_history = match load.kind() {
+                // These copies have lost the commits of their originals.
+                LoadKind::Fill(_) | LoadKind::Replay(_) => true,
+                LoadKind::Files | LoadKind::Remainder => {
+                    survey.late_surplus.get(&commit).is_some_and(|late| *late > 0)
+                }
+                _ => false,
+            };
+            if is_history && arrivals.live_arrival(commit).is_some() {
+                arrivals.history_loads.insert(commit, id);
+            }
+        }
+        Ok(arrivals)
+    }
+
+    /// Takes all versions of one row or event, each with the time from which it has counted so far. Returns the time of each copy, in the
+    /// same order.
+    ///
+    /// A copy ranks by that time, so a version that was never served gets none: a sale that is known at 10:00 arrives at 10:05, and an
+    /// older version, known at 9:00, only at 11:00. Lookups kept the first, but a copy of the second would win from 11:00 on.
+    pub(super) fn times_of_copies(&self, versions: &[(Rank, TimestampUs)]) -> Vec<Option<TimestampUs>> {
+        let mut ascending: Vec<(usize, Rank, TimestampUs)> =
+            versions.iter().enumerate().map(|(place, (rank, time))| (place, *rank, *time)).collect();
+        ascending.sort_unstable_by_key(|(_, rank, _)| self.order.key(*rank, &self.corrections));
+        let first_commit = versions.iter().map(|(rank, _)| rank.commit_time).min();
+
+        let mut previous = None;
+        for (_, rank, time) in &mut ascending {
+            let commit = rank.commit_time;
+            let is_history = self.history_loads.contains_key(&commit) && Some(commit) == first_commit;
+            let earliest = match previous {
+                Some(repaired) if self.repairs.contains(&commit) => Some(repaired),
+                _ if is_history => None,
+                _ => self.live_arrival(commit),
+            };
+            *time = earliest.map_or(*time, |earliest| earliest.max(*time));
+            previous = Some(*time);
+        }
+
+        let mut times = vec![None; versions.len()];
+        let mut winner: Option<(Rank, TimestampUs)> = None;
+        for (place, rank, time) in ascending.into_iter().rev() {
+            // Of copies with one time, the last one wins. They are written in the stored order, and later commits can come in a later pass.
+            let would_win = winner.is_some_and(|(better, since)| {
+                time > since || (time == since && (rank > better || rank.commit_time > better.commit_time))
+            });
+            if !would_win {
+                times[place] = Some(time);
+                winner = Some((rank, time));
+            }
+        }
+        times
+    }
+
+    /// The commit in whose place a commit stands.
+    fn arrival(&self, commit: TimestampUs) -> TimestampUs {
+        self.replaced.get(&commit).copied().unwrap_or(commit)
+    }
+
+    /// The time of day at which the rows of a commit arrived, if the view was live then.
+    fn live_arrival(&self, commit: TimestampUs) -> Option<TimestampUs> {
+        let arrival = self.arrival(commit);
+        (arrival >= self.live_since?).then(|| self.corrections.time_of(arrival))
+    }
+
+    fn survey(
+        &self,
+        replica: &Replica,
+        rows: &SurveyedRows<'_>,
+        first_write: TimestampUs,
+        progress: &OnProgress,
+    ) -> Result<Survey> {
+        let SurveyedRows { view, up_to, earliest, .. } = *rows;
+        let mut survey = Survey::default();
+        let (has_topic, withdrawn) = {
+            let meta = replica.meta();
+            let loads = meta.loads_of(view.history).map(|(_, load)| load.commit_time);
+            survey.late_surplus = loads
+                .filter(|commit| self.arrival(*commit) > first_write)
+                .map(|commit| (commit, 0))
+                .collect();
+            let source = meta.catalog().source(&view.project, &view.name);
+            (
+                source.is_some_and(|source| matches!(source.origin, Origin::Topic { .. })),
+                meta.withdrawn(view.history).until(up_to),
+            )
+        };
+        let wanted = WantedRows {
+            event_times: TimeRange { min: earliest, max: TimestampUs::MAX },
+            ..WantedRows::EVERYTHING
+        };
+        let stored = ViewRows::open(replica, Arc::new(view.clone()), up_to, wanted, &Arc::default())?;
+        let begin = self.corrections.time_of(first_write);
+
+        let mut done = 0;
+        for range in BucketRange::all() {
+            progress(Progress {
+                phase: "finding the first live write",
+                done,
+                unit: "rows",
+                ..Progress::default()
+            });
+            let present = Present::of(&stored.runs_in(&range.buckets()), range, withdrawn.clone())?;
+            let mut add = |key: KeyRef<'_>, rank: Rank| {
+                let arrival = self.arrival(rank.commit_time);
+                let arrived_at = self.corrections.time_of(arrival);
+                if rank.event_time <= begin && has_topic {
+                    let last =
+                        survey.backlog.entry((arrival.0 - first_write.0) / MINUTE_US).or_insert(arrival);
+                    *last = arrival.max(*last);
+                }
+                // A row that is dated ahead makes no view live.
+                if begin < rank.event_time && rank.event_time <= arrived_at {
+                    survey.first_fresh = Some(survey.first_fresh.map_or(arrival, |first| first.min(arrival)));
+                }
+                let Some(surplus) = survey.late_surplus.get_mut(&rank.commit_time) else { return };
+                if rank.created_time.unwrap_or(rank.event_time).saturating_add(LATE) >= arrived_at {
+                    *surplus -= 1;
+                } else if present
+                    .of_event_time(key, &rank)
+                    .all(|(run, entry)| run.commit_time(entry) >= rank.commit_time)
+                {
+                    // A nightly export repeats all old rows, and is no history for that.
+                    *surplus += 1;
+                }
+            };
+            for run in &present.0 {
+                for (position, key) in
+                    run.keys().iter().enumerate().filter(|(_, key)| key.bucket.range() == range)
+                {
+                    let ranks = run.rows_of(position).map(|entry| run.rank(entry));
+                    for rank in
+                        ranks.filter(|rank| rank.commit_time <= up_to && !withdrawn.has(rank.commit_time))
+                    {
+                        add(key, rank);
+                        done += 1;
+                    }
+                }
+            }
+        }
+        Ok(survey)
+    }
+}
+
+impl Survey {
+    /// One fast partition of a topic can bring fresh rows while the others still bring history. No release has noted when a topic caught up,
+    /// so its backlog counts as read once a minute has passed without an old row.
+    fn live_since(&self) -> Option<TimestampUs> {
+        let unbroken =
+            self.backlog.iter().zip(0..).take_while(|((minute, _), expected)| **minute == *expected);
+        let caught_up = unbroken.last().map(|((_, last), _)| last.saturating_add(DurationUs(1)));
+        self.first_fresh.map(|fresh| caught_up.map_or(fresh, |caught_up| caught_up.max(fresh)))
+    }
+}
+
+/// The first commit of any version of a view.
+fn first_write(replica: &Replica, view: &ViewDefinition) -> Option<TimestampUs> {
+    let (histories, first_load) = {
+        let meta = replica.meta();
+        let versions = meta.catalog().view_versions(&view.project, &view.name);
+        let histories: BTreeSet<HistoryId> = versions.iter().map(|version| version.history).collect();
+        let first_of = |history: &HistoryId| meta.loads_of(*history).find(|(_, load)| load.rows > 0);
+        let first_load = histories.iter().filter_map(first_of).map(|(_, load)| load.commit_time).min();
+        (histories, first_load)
+    };
+    let rows = replica.rows();
+    let commits = histories.iter().filter_map(|history| rows.history(*history)).flat_map(|history| {
+        let sealed = history.sealed.values().filter_map(|run| Some(run.segment.commit_times()?.min));
+        sealed.chain(history.unsealed().map(|(_, run)| run.summary.first_commit))
+    });
+    commits.chain(first_load).min()
+}
+
+/// Maps the commit of each load that came with a withdrawal to the first commit that it stands for.
+fn replaced_commits(meta: &Meta, history: HistoryId) -> BTreeMap<TimestampUs, TimestampUs> {
+    let mut replaced: BTreeMap<TimestampUs, TimestampUs> = BTreeMap::new();
+    // Spans ascend, so a load comes before its replacement, and the first span of a withdrawal is its earliest.
+    for span in meta.withdrawn(history).spans() {
+        let first = replaced.get(&span.first).copied().unwrap_or(span.first);
+        let earliest = replaced.entry(span.at).or_insert(first);
+        *earliest = first.min(*earliest);
+    }
+    replaced
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A view that is live from commit 100 on. Commit 300 has loaded late history, and commit 400 has filled in values.
+    fn arrivals() -> Arrivals {
+        Arrivals {
+            first_write: Some(TimestampUs(50)),
+            live_since: Some(TimestampUs(100)),
+            history_loads: [(TimestampUs(300), LoadId(3))].into(),
+            replaced: [(TimestampUs(500), TimestampUs(120)), (TimestampUs(600), TimestampUs(50))].into(),
+            repairs: [TimestampUs(400)].into(),
+            order: RowOrder::Events,
+            corrections: ClockCorrections::default(),
+        }
+    }
+
+    /// Each version is its created time and its commit.
+    fn times(versions: &[(i64, i64)]) -> Vec<Option<i64>> {
+        let version = |&(created, commit): &(i64, i64)| {
+            let (created, commit_time) = (TimestampUs(created), TimestampUs(commit));
+            (
+                Rank { event_time: TimestampUs(1), created_time: Some(created), commit_time, ordinal: 0 },
+                created,
+            )
+        };
+        let times = arrivals().times_of_copies(&versions.iter().map(version).collect::<Vec<_>>());
+        times.into_iter().map(|time| time.map(|time| time.0)).collect()
+    }
+
+    #[test]
+    fn history_keeps_its_times_and_live_rows_state_their_commit() {
+        assert_eq!(times(&[(10, 50)]), [Some(10)]);
+        assert_eq!(times(&[(10, 100)]), [Some(100)]);
+        assert_eq!(times(&[(900, 100)]), [Some(900)], "a time that was still ahead");
+        assert_eq!(times(&[(10, 50), (10, 200)]), [Some(10), Some(200)], "a correction");
+    }
+
+    #[test]
+    fn late_history_keeps_its_times_unless_it_corrects_a_row() {
+        assert_eq!(times(&[(10, 300)]), [Some(10)]);
+        assert_eq!(times(&[(10, 50), (10, 300)]), [Some(10), Some(300)]);
+    }
+
+    #[test]
+    fn repairs_count_from_the_time_of_what_they_replace() {
+        assert_eq!(times(&[(10, 200), (10, 400)]), [Some(200), Some(200)]);
+        assert_eq!(times(&[(10, 500)]), [Some(120)]);
+        assert_eq!(times(&[(10, 600)]), [Some(10)]);
+    }
+
+    #[test]
+    fn a_version_that_was_never_served_gets_no_copy() {
+        assert_eq!(times(&[(10, 200), (20, 150)]), [None, Some(150)]);
+    }
+
+    #[test]
+    fn a_topic_is_history_until_a_minute_has_no_old_row() {
+        let backlog = [(0, 40), (1, 70), (3, 200)].map(|(minute, last)| (minute, TimestampUs(last)));
+        let survey =
+            Survey { first_fresh: Some(TimestampUs(20)), backlog: backlog.into(), ..Survey::default() };
+        assert_eq!(survey.live_since(), Some(TimestampUs(71)));
+    }
+}
