@@ -301,7 +301,9 @@ class HistoricalFeatures(Rows):
         self._store.apply(service, yes=True, quiet=True)
         # Like Feast, the default mode filters only the views that have a created time.
         mode = None if self._options.get("filter_by_created_timestamp") else "event"
-        made = self._store.training_set(pa.table(labels), service.name, mode=mode)
+        # Feast's rows count from their own times in every revision, so its requests need not wait for an upgrade.
+        version = self._store._describe("service", service.name).service.version
+        made = self._store.training_set(pa.table(labels), f"{service.name}@v{version}", mode=mode)
         joined = without_extensions(made.to_arrow(columns=[_POSITION, *output.values()]))
         if joined.num_rows < len(entities):
             # A training set leaves out the labels of erased keys. Feast returns every row, so these get nulls.

@@ -335,10 +335,10 @@ def _load_whole(store: Store, files: _Files, view: View, end: datetime | None) -
         warnings.simplefilter("ignore", DataWarning)
         for part in files.parts:
             if _is_sent_unchanged(part, view, end):
-                count += store.ingest(view.name, part.path).rows
+                count += store.ingest(view.name, part.path, past="restate").rows
             else:
                 rows = _rows(part.open().scanner().to_reader(), view, end)
-                count += store.ingest(view.name, rows, name=part.path).rows
+                count += store.ingest(view.name, rows, name=part.path, past="restate").rows
     return count
 
 

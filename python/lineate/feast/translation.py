@@ -104,7 +104,17 @@ def table_of(feature_view: Any, source_types: Mapping[str, str] | None = None) -
         tags={**feature_view.tags, **{tag: text for tag, text in tags.items() if text}, **_names_tag(spellings)},
     )
     declared = {(columns | copies)[field.name]: declared_type(field) for field in features}
-    return Table(view, columns | copies, keys, declared)
+    return Table(with_own_times(view), columns | copies, keys, declared)
+
+
+def with_own_times(view: View) -> View:
+    """Lets rows count from their own times, as in Feast, unless the view says otherwise.
+
+    Without a created time, Feast gives a corrected row to all labels. A view that states both settings also means the
+    same in every revision, so a store of an earlier release needs no copy of its rows.
+    """
+    past = "keep" if view.created_time else "restate"
+    return replace(view, counts_from=view.counts_from or "own_time", past=view.past or past)
 
 
 def time_feature(time: str) -> str:

@@ -21,7 +21,16 @@ from .._names import name
 from ..definitions import Entity, Service, View, duration_text
 from ..errors import ConflictError, LineateError, NotFoundError, PermissionDeniedError, UnsupportedError
 from ..store import Store, connect, open_store
-from .translation import FEATURE_SERVICE, PUSH_SOURCE, is_computed, service_of, widest, with_entities, with_stored_types
+from .translation import (
+    FEATURE_SERVICE,
+    PUSH_SOURCE,
+    is_computed,
+    service_of,
+    widest,
+    with_entities,
+    with_own_times,
+    with_stored_types,
+)
 from .translation import NO_ENTITY as NO_ENTITY
 from .translation import SOURCE as SOURCE
 from .translation import Table as Table
@@ -156,8 +165,9 @@ def define_offline_copy(store: Store, view: View) -> View:
 
 def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
-    # `feast apply` has no question that could be answered.
-    plan = store.apply(*as_stored(store, views, prefers_keys=True), *services, yes=True, quiet=True)
+    # `feast apply` has no question that could be answered. Only views of revision 5 or earlier can need an upgrade.
+    plan = store.apply(*as_stored(store, views, prefers_keys=True), *services, yes=True, upgrade=True, quiet=True)
+    # `apply` copies no rows if the event time comes from another column.
     lacking = {change.name for change in plan.changes if change._lacks_rows}
     for view in views:
         if any(one.startswith(f"view {view.name}@") for one in lacking):
@@ -242,7 +252,7 @@ def as_stored(store: Store, views: list[View], *, prefers_keys: bool = False) ->
 
 
 def _with_rules(store: Store, view: View) -> View:
-    """Keeps the name of the view's entity, and its rules, freshness and source, which Feast does not know."""
+    """Keeps the name of the view's entity, and its rules, freshness, source and `counts_from`, which Feast lacks."""
     try:
         stored = store.view(view.name)
     except NotFoundError:
@@ -252,6 +262,9 @@ def _with_rules(store: Store, view: View) -> View:
     entity = view.entity
     if isinstance(entity, Entity) and isinstance(stored.entity, Entity) and entity.keys == stored.entity.keys:
         entity = replace(entity, name=stored.entity.name, keys=stored.entity.keys)
+    # The `past` that suits a view changes with its created time.
+    past = stored.past if stored.past and stored.created_time == view.created_time else view.past
+    view = replace(view, counts_from=stored.counts_from or view.counts_from, past=past)
     return replace(view, entity=entity, rules=stored.rules, fresh=stored.fresh, source=stored.source)
 
 
@@ -315,7 +328,7 @@ def _end_pushes(store: Store, view: str) -> None:
     stored = store.view(view)
     if PUSH_SOURCE in stored.tags:
         tags = {tag: value for tag, value in stored.tags.items() if tag != PUSH_SOURCE}
-        store.apply(replace(stored, tags=tags), yes=True, quiet=True)
+        store.apply(with_own_times(replace(stored, tags=tags)), yes=True, upgrade=True, quiet=True)
 
 
 def _fill(store: Store, view: View) -> None:
