@@ -195,7 +195,7 @@ class Store:
         YAML changes the project that it names. If the store was opened for another one, a `DataWarning` comes first.
 
         A definition that a later release corrects gets a new version. If that copies rows or can change a lookup, the
-        call is refused without `upgrade`, which `yes` does not imply. With `quiet`, the warnings of the plan are logged,
+        call is refused without `upgrade`, which `yes` does not imply. With `quiet`, the plan's warnings are logged,
         and so is what follows for monitors and checks, such as that a gate is removed.
 
         Raises:
@@ -577,6 +577,35 @@ class Store:
         report = self._client.connection.follow_again("Store.Fill", request, on_progress, Retry.PATIENT_ATTEMPTS)
         warn(report.notices)
         return sum(source.rows for source in report.sources)
+
+    def backdate(
+        self,
+        view: str | View,
+        *,
+        since: TimeLike,
+        until: TimeLike | None = None,
+        before: TimeLike | None = None,
+        plan: bool = False,
+        on_progress: Progress | None = None,
+    ) -> int:
+        """Lets history that was pushed into a live view, or came from its source, count from its own times. Returns the
+        number of these rows. With `plan`, they are only counted.
+
+        They are the rows that arrived from `since` to `until`, and with `before` only those with earlier event times. A
+        correction or deletion still counts from its arrival, unless it states a later time than the row before it.
+
+        This is final. All rows since the first of them become one load, and can then only be withdrawn together.
+        """
+        request = _wire.BackdateRequest(
+            view=self._client.reference(_name(view)),
+            since_us=to_us(since),
+            until_us=to_us(until),
+            before_us=to_us(before),
+            plan=bool(plan),
+        )
+        # Backdated rows are not found again, so the request can be repeated.
+        report = self._client.connection.follow_again("Store.Backdate", request, on_progress, Retry.PATIENT_ATTEMPTS)
+        return int(report.rows)
 
     def refresh(
         self, view: str | View, *, at: TimeLike | None = None, again: bool = False, on_progress: Progress | None = None

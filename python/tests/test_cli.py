@@ -9,17 +9,7 @@ from program import Lineate, environment, serving
 LOADED = {"view", "load_id", "already_loaded", "rows", "tombstones", "commit_time", "segments", "segment_bytes"}
 SET = {"project", "name", "version", "record", "service", "mode", "rows", "snapshot", "commit_time", "parts"}
 SET |= {"rows_removed"}
-WHOLE_SET = SET | {
-    "views",
-    "contract_version",
-    "time_column",
-    "spine_hash",
-    "columns",
-    "files",
-    "inputs",
-    "matches",
-    "warnings",
-}
+WHOLE_SET = SET | {"views", "contract_version", "time_column", "spine_hash", "columns", "files", "inputs", "matches", "warnings"}
 WHOLE_SET |= {"split", "targets", "download_hash"}
 MODEL = {"project", "name", "version", "datasets", "run", "record", "files", "code", "parameters", "metrics"}
 MODEL |= {"aliases", "commit_time"}
@@ -27,19 +17,7 @@ STATUS = {"version", "store_id", "data_dir", "started", "open_rows", "sealed_row
 
 DIFF = {"left", "right", "changed", "only_left", "only_right", "shared", "size", "root"}
 DIFF |= {"caveats", "withdrawals", "incomplete"}
-SERVICE = {
-    "kind",
-    "project",
-    "name",
-    "version",
-    "keys",
-    "request",
-    "features",
-    "record",
-    "owner",
-    "description",
-    "tags",
-}
+SERVICE = {"kind", "project", "name", "version", "keys", "request", "features", "record", "owner", "description", "tags"}
 
 NODE = {"id", "kind", "title", "rows", "note", "commit_time", "seq", "fields", "edges", "related", "related_left_out"}
 NODE |= {"aliases", "promotions", "promotions_left_out", "record", "size", "root"}
@@ -67,35 +45,13 @@ SHAPES = [
     ("erase model:late --plan", {"node", "texts", "records", "size", "root"}),
     ("init", {"store_id", "data_dir", "created"}),
     ("model promote late@v1 production", {"model", "alias", "previous", "model_record", "changed"}),
-    (
-        "trace model:late",
-        {"start", "direction", "size", "root", "complete", "depth_limited", "cursor", "nodes", "edges"},
-    ),
+    ("trace model:late", {"start", "direction", "size", "root", "complete", "depth_limited", "cursor", "nodes", "edges"}),
     ("diff dataset:labels@v1 model:late@v1", DIFF),
     ("show", {"definitions", "default_project"}),
     ("show service:shelf", SERVICE | {"accept", "hidden", "retired", "revision", "revision_warning"}),
     ("verify", VERDICT),
     ("verify model:late", VERDICT),
-    (
-        "cluster status",
-        STATUS
-        | {
-            "segment_bytes",
-            "ledger_entries",
-            "log",
-            "disk",
-            "clock",
-            "members",
-            "cluster",
-            "level",
-            "moved_files",
-            "moved_bytes",
-            "certificate_warnings",
-            "memory_warning",
-            "build",
-            "last_backup",
-        },
-    ),
+    ("cluster status", STATUS | {"segment_bytes", "ledger_entries", "log", "disk", "clock", "members", "cluster", "level", "moved_files", "moved_bytes", "certificate_warnings", "memory_warning", "build", "last_backup"}),
 ]
 
 

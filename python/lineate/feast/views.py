@@ -19,7 +19,7 @@ from typing import Any
 from .. import _wire
 from .._names import name
 from ..definitions import Entity, Service, View, duration_text
-from ..errors import ConflictError, LineateError, NotFoundError, PermissionDeniedError, UnsupportedError
+from ..errors import ConflictError, InvalidError, LineateError, NotFoundError, PermissionDeniedError, UnsupportedError
 from ..store import Store, connect, open_store
 from .translation import (
     FEATURE_SERVICE,
@@ -166,7 +166,14 @@ def define_offline_copy(store: Store, view: View) -> View:
 def _apply(store: Store, views: list[View], services: list[Service]) -> None:
     """Applies definitions. Views that change keep their rows."""
     # `feast apply` has no question that could be answered. Only views of revision 5 or earlier can need an upgrade.
-    plan = store.apply(*as_stored(store, views, prefers_keys=True), *services, yes=True, upgrade=True, quiet=True)
+    definitions = [*as_stored(store, views, prefers_keys=True), *services]
+    try:
+        plan = store.apply(*definitions, yes=True, upgrade=True, quiet=True)
+    except InvalidError as error:
+        # Stored values may not fit a new type, which Feast allows. An error in a definition comes again.
+        store.apply(*definitions, yes=True, upgrade=True, empty=True, quiet=True)
+        _log.warning("rows of earlier versions are not in the newest ones: %s", error)
+        return
     # `apply` copies no rows if the event time comes from another column.
     lacking = {change.name for change in plan.changes if change._lacks_rows}
     for view in views:
