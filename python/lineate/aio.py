@@ -253,6 +253,7 @@ class AsyncStore(_Async[Store]):
 
     apply = _awaited(Store.apply)
     approve = _awaited(Store.approve)
+    backdate = _awaited(Store.backdate)
     check = _awaited(Store.check)
     close = _awaited(Store.close)
     dataset = _made(AsyncTrainingSet, Store.dataset)

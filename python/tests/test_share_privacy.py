@@ -137,7 +137,7 @@ NOT_EXERCISED = {
     "it needs a role in the project of the view that it writes to, which no share gives": """
         */DoPut DerivedViews/RefreshOutdated Sources/Pause Sources/Replay Sources/Resume Sources/Retry Sources/Wait
         Store/FillValues Store/Ingest* Store/PlanIngest Store/Push /feast/*/push /feast/*/write-to-online-store /push
-        /v1/push/* /write-to-online-store
+        Store/Backdate /v1/push/* /write-to-online-store
     """,
     "it records or returns what callers have sent": """
         Approvals/Approve Lineage/Approve Lineage/Link Models/DownloadFile Models/Evaluate Models/Promote

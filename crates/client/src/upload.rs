@@ -13,9 +13,10 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, stream};
 use lineate_proto::v1::{
-    FillReport, FillRequest, FillValuesReport, FillValuesRequest, HoldUploadsRequest, IngestFile, IngestPlan,
-    IngestRequest, LoadReport, OpenSessionRequest, Progress, RefreshOutdatedReport, RefreshOutdatedRequest,
-    RefreshReport, RefreshRequest, Session, UploadHold, UploadRequest,
+    BackdateReport, BackdateRequest, FillReport, FillRequest, FillValuesReport, FillValuesRequest,
+    HoldUploadsRequest, IngestFile, IngestPlan, IngestRequest, LoadReport, OpenSessionRequest, Progress,
+    RefreshOutdatedReport, RefreshOutdatedRequest, RefreshReport, RefreshRequest, Session, UploadHold,
+    UploadRequest,
 };
 use lineate_types::limits;
 use tokio::{
@@ -310,6 +311,24 @@ impl Client {
             async move { store.fill(request).await }
         };
         follow_again(&self.retry().patient(), fill, on_progress).await
+    }
+
+    /// Lets history that has come into a live view count from its own times. Can be repeated.
+    ///
+    /// # Errors
+    /// The view is not live, or the server is unavailable.
+    pub async fn backdate(
+        &self,
+        request: BackdateRequest,
+        on_progress: impl FnMut(Progress),
+    ) -> Result<BackdateReport> {
+        let request = BackdateRequest { view: self.reference(&request.view), ..request };
+        let backdate = || {
+            let request = request.clone();
+            let mut store = service!(self, store_client::StoreClient);
+            async move { store.backdate(request).await }
+        };
+        follow_again(&self.retry().patient(), backdate, on_progress).await
     }
 
     /// Computes the rows of a derived view for a time, after those of the derived views that it reads. Can be repeated.

@@ -36,6 +36,7 @@ work_event!(IngestEvent, ingest_event, Report, LoadReport);
 work_event!(IngestPlanEvent, ingest_plan_event, Report, IngestPlan);
 work_event!(FillValuesEvent, fill_values_event, Report, FillValuesReport);
 work_event!(FillEvent, fill_event, Report, FillReport);
+work_event!(BackdateEvent, backdate_event, Report, BackdateReport);
 work_event!(RefreshEvent, refresh_event, Report, RefreshReport);
 work_event!(RefreshOutdatedEvent, refresh_outdated_event, Report, RefreshOutdatedReport);
 work_event!(WithdrawEvent, withdraw_event, Report, WithdrawalReport);

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
         "Define features",
         &["infer", "preview", "apply", "show", "search", "default-project", "retire", "remove"],
     ),
-    ("Write rows", &["ingest", "push", "source", "fill", "refresh", "withdraw"]),
+    ("Write rows", &["ingest", "push", "source", "fill", "refresh", "withdraw", "backdate"]),
     ("Read features", &["get", "sql", "export"]),
     ("Train and monitor models", &["dataset", "model", "run", "check"]),
     ("Follow lineage", &["trace", "diff", "explain", "recall", "link"]),

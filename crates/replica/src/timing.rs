@@ -81,6 +81,8 @@ pub fn stated_timing(view: &ViewDefinition, timing: WriteTiming) -> Option<Write
 /// Say it is 06:00, and daily totals have a delay of a day. Yesterday's total loses its created time of midnight, and so counts from its
 /// commit. Today's total keeps tomorrow's midnight.
 ///
+/// For the replacement of a live load, `now` is the arrival of that load, and takes the place of each earlier time.
+///
 /// # Errors
 /// The rows are not those of the view.
 pub fn timed_rows(
@@ -89,13 +91,16 @@ pub fn timed_rows(
     timing: WriteTiming,
     now: TimestampUs,
 ) -> Result<RecordBatch> {
-    let is_live = timing == WriteTiming::Live && view.can_be_live();
+    let is_live = matches!(timing, WriteTiming::Live | WriteTiming::Inherited) && view.can_be_live();
     let Some(created_time) = view.created_time.as_ref().filter(|_| is_live) else { return Ok(rows) };
     let position = rows.schema_ref().index_of(created_time.as_str())?;
     let stated = rows.column(position).as_primitive::<TimestampMicrosecondType>();
-    let ahead: TimestampMicrosecondArray = stated.unary_opt(|time| (time > now.0).then_some(time));
+    let timed: TimestampMicrosecondArray = match timing {
+        WriteTiming::Inherited => stated.iter().map(|time| time.max(Some(now.0))).collect(),
+        _ => stated.unary_opt(|time| (time > now.0).then_some(time)),
+    };
     let mut columns = rows.columns().to_vec();
-    columns[position] = Arc::new(ahead.with_data_type(stated.data_type().clone()));
+    columns[position] = Arc::new(timed.with_data_type(stated.data_type().clone()));
     Ok(RecordBatch::try_new(rows.schema(), columns)?)
 }
 

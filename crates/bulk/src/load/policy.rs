@@ -63,6 +63,7 @@ pub enum Dating<'a> {
         /// The changes. They are empty while the rows are written for that comparison.
         edits: &'a Edits,
         /// Dates the rows that rules hold, since the comparison does not see them. With `None`, they keep their times.
+        /// For [`WriteTiming::Inherited`], it has the arrival of the replaced load.
         sending: Option<Sending>,
         /// The commits that are withdrawn with the load. No held row counts as a correction of their rows.
         replaced: BTreeSet<TimestampUs>,

@@ -44,7 +44,7 @@ pub struct RowPreparer<'a> {
     /// Which rows of files the rules have stopped so far.
     stopped: BooleanBufferBuilder,
     timing: WriteTiming,
-    /// When the writing began. A later created time is still ahead.
+    /// When the writing began, or when the live load arrived that it replaces. A later created time is still ahead.
     began: TimestampUs,
     dating: RowDating<'a>,
     hasher: TableHasher,
@@ -130,7 +130,12 @@ impl<'a> RowPreparer<'a> {
         policy: LoadPolicy<'a>,
     ) -> Result<Self> {
         let LoadPolicy { erased: _, rules, timing, dating } = policy;
-        let began = replica.commands.now();
+        let began = match &dating {
+            Dating::Edited { sending: Some((arrival, _)), .. } if timing == WriteTiming::Inherited => {
+                *arrival
+            }
+            _ => replica.commands.now(),
+        };
         let dating = match dating {
             Dating::Kept => RowDating::Kept,
             Dating::MoveEvents => match Dater::of(replica, view, schema).filter(Dater::has_unique_ids) {

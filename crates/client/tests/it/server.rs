@@ -119,6 +119,7 @@ impl store_server::Store for FakeStore {
     type IngestDifferencesStream = Self::IngestStream;
     type PlanIngestStream = Pin<Box<dyn Stream<Item = Result<v1::IngestPlanEvent, Status>> + Send>>;
     type FillValuesStream = Pin<Box<dyn Stream<Item = Result<v1::FillValuesEvent, Status>> + Send>>;
+    type BackdateStream = Pin<Box<dyn Stream<Item = Result<v1::BackdateEvent, Status>> + Send>>;
     type RefreshStream = Pin<Box<dyn Stream<Item = Result<v1::RefreshEvent, Status>> + Send>>;
     type WithdrawStream = Pin<Box<dyn Stream<Item = Result<v1::WithdrawEvent, Status>> + Send>>;
     type PushStream = Acks;
@@ -179,6 +180,13 @@ impl store_server::Store for FakeStore {
 
     async fn fill(&self, _: Request<v1::FillRequest>) -> Result<Response<Self::FillStream>, Status> {
         Err(Status::unimplemented("no test fills a view"))
+    }
+
+    async fn backdate(
+        &self,
+        _: Request<v1::BackdateRequest>,
+    ) -> Result<Response<Self::BackdateStream>, Status> {
+        Err(Status::unimplemented("no test backdates rows"))
     }
 
     async fn ingest_differences(

@@ -76,6 +76,7 @@ impl Unfinished {
                 outcome: "nothing was filled",
                 if_recording: "it may have been filled; run it again, which leaves out what is there",
             },
+            Command::Backdate(_) => always("the rows may have been backdated; it is safe to run it again"),
             Command::Withdraw(_) => always("the rows may have been withdrawn; it is safe to run it again"),
             Command::Refresh(_) => {
                 always("the refreshes that were complete stay; run it again for the others")

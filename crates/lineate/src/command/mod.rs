@@ -5,6 +5,7 @@ mod access;
 mod apply;
 mod approve;
 mod artifact;
+mod backdate;
 mod backup;
 mod check;
 mod cluster;
@@ -122,6 +123,8 @@ pub(crate) enum Command {
     Refresh(refresh::Arguments),
     /// Take back a load, or the rows that were pushed within some time
     Withdraw(withdraw::Arguments),
+    /// Let history that has come into a live view count from its own times
+    Backdate(backdate::Arguments),
     /// Stream rows into a feature view
     Push(push::Arguments),
     /// Watch and steer the topics, files and tables that keep views current
@@ -364,6 +367,7 @@ async fn perform(command: Command, session: &Session, output: &mut Output) -> Re
         Command::Ingest(arguments) => ingest::run(arguments, client, session.embedded(), output).await,
         Command::Export(arguments) => export::run(arguments, client, output).await,
         Command::Fill(arguments) => fill::run(arguments, client, output).await,
+        Command::Backdate(arguments) => backdate::run(arguments, client, output).await,
         Command::Withdraw(arguments) => withdraw::run(arguments, client, output).await,
         Command::Refresh(arguments) => refresh::run(arguments, client, output).await,
         Command::Get(arguments) => get::run(arguments, client, output).await,

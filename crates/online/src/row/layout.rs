@@ -11,7 +11,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::datatypes::{DataType as ArrowType, Field, Schema, SchemaRef};
 use lineate_replica::Result;
-use lineate_segment::{packed::RowPacker, schema::arrow_field};
+use lineate_segment::{
+    packed::RowPacker,
+    schema::{arrow_field, timestamp_type},
+};
 use lineate_types::ViewDefinition;
 
 /// The cells of the rows of a history.
@@ -68,10 +71,18 @@ impl RowLayout {
     /// # Errors
     /// Returns an error if a feature has a type that cannot be packed. That would be a bug.
     pub(crate) fn of<'v>(versions: impl IntoIterator<Item = &'v ViewDefinition>) -> Result<Self> {
-        let features = versions.into_iter().flat_map(|view| &view.features);
-        Self::of_columns(
-            features.map(|feature| arrow_field(feature.column.as_str(), &feature.data_type, true)),
-        )
+        let mut columns = Vec::new();
+        for view in versions {
+            // No lookup returns the stated time, but a query for one key does.
+            columns
+                .extend(view.stated_time().map(|column| Field::new(column.as_str(), timestamp_type(), true)));
+            columns.extend(
+                view.features
+                    .iter()
+                    .map(|feature| arrow_field(feature.column.as_str(), &feature.data_type, true)),
+            );
+        }
+        Self::of_columns(columns)
     }
 
     /// The layout of rows with some columns. A repeated name is ignored.

@@ -734,7 +734,8 @@ impl Target {
     fn new(history: Arc<HotHistory>, layout: Arc<RowLayout>, view: &ViewDefinition) -> Self {
         let schema = ViewSchema::of(view);
         let mut columns = vec![None; layout.schema().fields().len()];
-        for (position, field) in schema.features().zip(schema.feature_fields()) {
+        for position in schema.stated_time().into_iter().chain(schema.features()) {
+            let field = schema.arrow().field(position);
             if let Some(column) = layout.position(field.name()).and_then(|column| columns.get_mut(column)) {
                 *column = Some(position);
             }

@@ -2,14 +2,14 @@
 
 use futures::{StreamExt, stream};
 use lineate_proto::v1::{
-    AcceptClockReply, AcceptClockRequest, ApplyRequest, Approval, ApproveRequest, CallerListing,
-    CatalogListing, CheckFileOptionsReply, CheckReport, ChooseLeaderReply, ChooseLeaderRequest,
-    CollectRequest, CompareStatesReply, CompareStatesRequest, CopyReply, CopyRequest, CountRowsRequest,
-    CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetListing, DefaultProject, Definition,
-    DescribeRequest, DiffEvent, DiffReply, DiffRequest, DownloadDatasetEvent, DownloadDatasetRequest,
-    DownloadModelFileEvent, DownloadModelFileRequest, EraseRequest, EraseRowsEvent, EraseRowsRequest,
-    ErasedParts, Erasure, EvaluateModelEvent, EvaluateModelRequest, EvidencePart, ExtendRequest,
-    ExtensionProof, FileOptions, FillEvent, FillRequest, FillValuesEvent, FillValuesRequest,
+    AcceptClockReply, AcceptClockRequest, ApplyRequest, Approval, ApproveRequest, BackdateEvent,
+    BackdateRequest, CallerListing, CatalogListing, CheckFileOptionsReply, CheckReport, ChooseLeaderReply,
+    ChooseLeaderRequest, CollectRequest, CompareStatesReply, CompareStatesRequest, CopyReply, CopyRequest,
+    CountRowsRequest, CreateDatasetEvent, CreateDatasetRequest, Dataset, DatasetListing, DefaultProject,
+    Definition, DescribeRequest, DiffEvent, DiffReply, DiffRequest, DownloadDatasetEvent,
+    DownloadDatasetRequest, DownloadModelFileEvent, DownloadModelFileRequest, EraseRequest, EraseRowsEvent,
+    EraseRowsRequest, ErasedParts, Erasure, EvaluateModelEvent, EvaluateModelRequest, EvidencePart,
+    ExtendRequest, ExtensionProof, FileOptions, FillEvent, FillRequest, FillValuesEvent, FillValuesRequest,
     FoundClusterReply, FoundClusterRequest, GetBatchEvent, GetBatchRequest, GetFeaturesReply,
     GetFeaturesRequest, GovernReply, GovernRequest, GrantAccessReply, GrantAccessRequest, HealthReply,
     HealthRequest, HoldUploadsRequest, InclusionProof, IngestEvent, IngestPlanEvent, IngestRequest, Link,
@@ -40,7 +40,7 @@ use lineate_service::{
     streams::Events,
     verify,
     views::{delta_tables, row_counts},
-    writes::{loads, refreshes, sessions, uploads, withdrawals},
+    writes::{backdating, loads, refreshes, sessions, uploads, withdrawals},
 };
 use tonic::{Request, Streaming};
 
@@ -77,6 +77,7 @@ grpc_service! {
         type PlanIngestStream = Events<IngestPlanEvent>;
         type FillValuesStream = Events<FillValuesEvent>;
         type FillStream = Events<FillEvent>;
+        type BackdateStream = Events<BackdateEvent>;
         type RefreshStream = Events<RefreshEvent>;
         type WithdrawStream = Events<WithdrawEvent>;
         type PushStream = Events<PushAck>;
@@ -95,6 +96,8 @@ grpc_service! {
         fn fill_values(FillValuesRequest) -> Events<FillValuesEvent> =
             loads::fill_values(app, request.into_inner())?;
         fn fill(FillRequest) -> Events<FillEvent> = loads::fill(app, request.into_inner())?;
+        fn backdate(BackdateRequest) -> Events<BackdateEvent> =
+            backdating::backdate(app, request.into_inner())?;
         fn refresh(RefreshRequest) -> Events<RefreshEvent> = refreshes::refresh(app, request.into_inner())?;
         fn withdraw(WithdrawRequest) -> Events<WithdrawEvent> =
             withdrawals::withdraw(app, request.into_inner())?;

@@ -133,6 +133,7 @@ pub static METHODS: &[Route] = &[
     route("/lineate.v1.Sources/Resume", WRITE, Leader),
     route("/lineate.v1.Sources/Retry", WRITE, Leader),
     route("/lineate.v1.Sources/Wait", READ, Leader),
+    route("/lineate.v1.Store/Backdate", WRITE, Leader),
     route("/lineate.v1.Store/CheckFileOptions", WRITE, Leader),
     route("/lineate.v1.Store/CountRows", READ, AtReadPoint).reads(Query),
     route("/lineate.v1.Store/Fill", WRITE, Leader),

@@ -25,13 +25,15 @@ pub(super) fn check_load(app: &App, project: Option<&Name>, view: &Name) -> Resu
     }
 }
 
-/// Checks that a caller may replay the source of a view, which changes its past.
+/// Checks that a caller may rewrite the past of a view, by a replay of its source or by backdating.
 pub(crate) fn check_replay(app: &App, project: &Name, view: &Name) -> Result<()> {
     check_load(app, Some(project), view)?;
     if is_governed(app, project) {
         app.check_operator(
             project,
-            &format!("project `{project}` is governed, so only an operator replays a source"),
+            &format!(
+                "project `{project}` is governed, so only an operator replays a source or backdates rows"
+            ),
         )?;
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! How rows arrive: pushed in batches, uploaded as files and then loaded, or computed by a query.
 
+pub mod backdating;
 pub mod differences;
 pub(crate) mod governed;
 pub mod labels;

@@ -2,6 +2,7 @@
 
 mod absent_fields;
 mod appended_states;
+mod backdating;
 mod batches;
 mod comparison;
 mod dating;
@@ -25,6 +26,7 @@ mod superseded_states;
 mod table_keys;
 mod writer;
 
+pub use backdating::{Backdated, LateHistory, backdate};
 pub(crate) use batches::ConvertedBatch;
 pub use comparison::{UploadComparison, load_differences};
 pub(crate) use drift::resumption;

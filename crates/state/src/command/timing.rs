@@ -19,6 +19,9 @@ pub enum WriteTiming {
     /// They count from their own times, and replace all rows of the view. This becomes its first write, and it is no longer live.
     #[n(3)]
     Afresh,
+    /// They replace a live load, and state its commit unless their own times are later.
+    #[n(4)]
+    Inherited,
 }
 
 impl WriteTiming {

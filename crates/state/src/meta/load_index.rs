@@ -8,7 +8,10 @@ use lineate_ledger::graph::{At, Direction};
 use lineate_types::{Hash, HistoryId, TimestampUs};
 
 use super::{LoadState, Meta};
-use crate::LoadId;
+use crate::{
+    LoadId,
+    command::{LoadKind, WithdrawnRows, WriteTiming},
+};
 
 /// The loads of one history.
 #[derive(Debug, Default)]
@@ -94,6 +97,18 @@ impl Meta {
     /// The load of a history that has a commit time.
     pub fn load_committed_at(&self, history: HistoryId, time: TimestampUs) -> Option<(LoadId, &LoadState)> {
         self.loads_between(history, time, time).next()
+    }
+
+    /// The commit from which the rows of a load count, if it was live or stands for a live load.
+    pub fn live_commit_of(&self, load: &LoadState) -> Option<TimestampUs> {
+        let mut load = load;
+        // A replacement and a remainder are committed with the withdrawal of the load before them.
+        while load.live_timing == Some(WriteTiming::Inherited) || load.kind() == LoadKind::Remainder {
+            let withdrawal = self.withdrawals().iter().rfind(|one| one.at == load.commit_time)?;
+            let WithdrawnRows::Load(replaced) = withdrawal.rows else { return None };
+            load = self.load(replaced)?;
+        }
+        (load.live_timing == Some(WriteTiming::Live)).then_some(load.commit_time)
     }
 
     /// The load that has a record.

@@ -61,7 +61,7 @@ impl Rows {
         let before = self.liveness(&view);
         let first = Liveness { first_write: commit_time, live_since: None };
         let after = match timing {
-            WriteTiming::History | WriteTiming::Kept => before.unwrap_or(first),
+            WriteTiming::History | WriteTiming::Kept | WriteTiming::Inherited => before.unwrap_or(first),
             WriteTiming::Live => {
                 let known = before.unwrap_or(first);
                 Liveness { live_since: known.live_since.or(Some(commit_time)), ..known }

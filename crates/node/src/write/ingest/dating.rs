@@ -7,7 +7,7 @@ use lineate_replica::{
     read::dating::{Dater, Edits, Sender, Sending, has_moved_since},
 };
 use lineate_segment::{schema::ViewSchema, segment::SegmentInfo};
-use lineate_state::{LoadId, Refusal, meta::Meta};
+use lineate_state::{LoadId, Refusal, command::WriteTiming, meta::Meta};
 use lineate_types::{
     Action, CountsFrom, Hash, Notice, NoticeCode, Past, TimestampUs, ViewDefinition, phrase,
 };
@@ -108,26 +108,26 @@ impl Loading<'_> {
         stopped: &mut Option<Stopped>,
     ) -> Result<Segments> {
         let view = &receiver.view;
-        let sending = || sender.map(|sender| (self.replica.commands.now(), sender));
-        let undated = || (sending(), Arc::default());
+        let undated = |timing| (self.sending(view, sender, timing), Arc::default());
 
         // Only the rows tell whether a load makes its view live. So that one load is read once more.
         let rule = self.timing_rule(view);
         let assumed = rule.timing(|| None);
         let (mut segments, mut times) =
-            self.write_segments(receiver, sources, read, stopped.as_ref(), assumed, undated()).await?;
+            self.write_segments(receiver, sources, read, stopped.as_ref(), assumed, undated(assumed)).await?;
         let timing = rule.timing(|| times.latest_event);
         if timing != assumed {
             tracing::debug!(view = %view, "a load makes its view live");
             drop(segments);
-            (segments, times) =
-                self.write_segments(receiver, sources, read, stopped.as_ref(), timing, undated()).await?;
+            (segments, times) = self
+                .write_segments(receiver, sources, read, stopped.as_ref(), timing, undated(timing))
+                .await?;
         }
         self.check_late_rows(view, times).await?;
 
         // A repair must succeed even if stored rows cannot be read, since it may be their repair.
         let mut notices = Vec::new();
-        let compared = sending();
+        let compared = self.sending(view, sender, timing);
         let edits = match self.date(view, &segments.own.segments, compared).await {
             Err(error) if sender == Some(Sender::Repair) && !matches!(error, Error::Invalid(_)) => {
                 self.cancellation.check()?;
@@ -193,6 +193,17 @@ impl Loading<'_> {
             LoadRoute::Comparison => meta.catalog().has_unique_ids(view).then_some(Sender::Copy),
             LoadRoute::Copies => None,
         }
+    }
+
+    /// When and how the rows count as sent. `None` if they are written as they are.
+    fn sending(&self, view: &ViewDefinition, sender: Option<Sender>, timing: WriteTiming) -> Option<Sending> {
+        // The replacement of a live load is written as if it had come in its place, so later corrections stay in force.
+        if let Some(arrival) = self.replaced_arrival(view) {
+            return Some((arrival, Sender::Copy));
+        }
+        // A source has dated the changes of its table, but a live write empties these times. They must count whatever they state.
+        let is_present = self.route == LoadRoute::Table && timing == WriteTiming::Live;
+        Some((self.replica.commands.now(), if is_present { Sender::Table } else { sender? }))
     }
 
     async fn date(

@@ -134,11 +134,23 @@ impl Loading<'_> {
                 TimingRule::Always(WriteTiming::Afresh)
             }
             // A replacement counts from the same time as the load that it replaces.
+            Some(_) if self.replaced_arrival(view).is_some() => TimingRule::Always(WriteTiming::Inherited),
             Some(replaced) if !replaced.is_all() && requested.is_none() => {
                 TimingRule::Always(WriteTiming::Kept)
             }
             _ => TimingRule::of(self.replica, view, requested),
         }
+    }
+
+    /// If the rows take the place of a live load, the time of day from which that counts. A request can say `counts_from` instead.
+    pub(super) fn replaced_arrival(&self, view: &ViewDefinition) -> Option<TimestampUs> {
+        let is_inherited =
+            matches!(self.route, LoadRoute::Request { counts_from: None, .. }) && view.can_be_live();
+        let replaced = self.replaced.filter(|replaced| is_inherited && !replaced.is_all())?;
+        let meta = self.replica.meta();
+        let commit_time =
+            replaced.loads(&meta).into_iter().find_map(|(_, load)| meta.live_commit_of(load))?;
+        Some(meta.clock_corrections().time_of(commit_time))
     }
 
     /// Whether late rows refuse the load. A source cannot be asked.

@@ -125,6 +125,7 @@ const ABOUT_SHOP: &[(&str, &[&str], Option<u8>)] = &[
     ("Sources/Resume", &["shop/none"], None),
     ("Sources/Retry", &["shop/none"], None),
     ("Sources/Wait", &["shop/none"], None),
+    ("Store/Backdate", &["shop/none"], None),
     ("Store/CountRows", &["shop/sales"], None),
     ("Store/Fill", &["shop/none"], None),
     ("Store/LinkDeltaTable", &["shop/none"], None),

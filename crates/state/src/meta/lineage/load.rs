@@ -12,7 +12,7 @@ use crate::{
     Error, LoadId, Position, Refusal, Result,
     catalog::check_source,
     codec,
-    command::{Backfill, FilledFrom, Load, LoadKind, RefreshChange, SourceDraft, ViewPosition},
+    command::{Backfill, FilledFrom, Load, LoadKind, RefreshChange, SourceDraft, ViewPosition, WriteTiming},
     level::Level,
     meta::{Meta, layout, ledger::ledger_state::erasable},
     rows::{ReadLog, RunSummary, RunToSeal},
@@ -69,6 +69,9 @@ pub struct LoadState {
     /// What it has set, if it has filled values. Since level 20.
     #[n(15)]
     pub backfill: Option<Backfill>,
+    /// How its rows were timed, if they count from an arrival. Since level 20.
+    #[n(16)]
+    pub(crate) live_timing: Option<WriteTiming>,
     /// The stated or the inferred kind. An inferred one is not stored, so an old log gives the same state in every release.
     #[cbor(skip)]
     kind: LoadKind,
@@ -94,6 +97,7 @@ impl LoadState {
             restates: None,
             backfill: None,
             stated_kind: None,
+            live_timing: None,
             kind: LoadKind::Files,
         }
     }
@@ -256,6 +260,9 @@ impl Meta {
             filled_from: load.filled_from,
             refreshed_for: refreshed_for.filter(|_| load.kind.is_none()),
             stated_kind: load.kind,
+            live_timing: load
+                .timing
+                .filter(|timing| matches!(timing, WriteTiming::Live | WriteTiming::Inherited)),
             backfill: load.backfill.clone(),
             kind,
         };

@@ -19,7 +19,8 @@ pub(super) fn prepare(rows: &mut Vec<NewRow>, versions: &[Version], has_delay: b
     let last_arrival = arrivals.map(|version| version.counts_from).max().unwrap_or(TimestampUs::MIN);
     for row in rows.iter_mut().filter(|row| row.created.is_none()) {
         row.sent = row.sent.max(last_arrival);
-        if row.sender == Sender::Repair {
+        // A row that leaves out the time which its view names has asked to count from its commit.
+        if row.sender == Sender::Repair && (has_delay || row.stated.is_some()) {
             date_repair(row, versions, has_delay, edits);
         }
     }
@@ -31,9 +32,7 @@ pub(super) fn prepare(rows: &mut Vec<NewRow>, versions: &[Version], has_delay: b
 /// If 100 arrived at 09:00 and 70 at 10:00, a restated 50 counts from 09:00. The rule then repeats it at 10:00.
 fn date_repair(row: &mut NewRow, versions: &[Version], has_delay: bool, edits: &mut Edits) {
     let is_repaired = |version: &&Version| {
-        !version.is_held
-            && version.counts_from <= row.sent
-            && (row.stated.is_none() || version.stated == row.stated)
+        !version.is_held && version.counts_from <= row.sent && version.stated == row.stated
     };
     let Some(time) = versions.iter().find(is_repaired).map(|version| version.counts_from) else { return };
     *row = NewRow { created: Some(time), has_delay, is_ordered: false, ..*row };

@@ -1,0 +1,93 @@
+"""A live view keeps the times that its rows state, and its repairs count from the arrivals of the rows that they repair."""
+
+from datetime import UTC, datetime, timedelta
+
+import lineate
+import pytest
+
+pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
+
+CUSTOMER = lineate.Entity("customer", {"customer_id": "int64"})
+START = datetime.now(UTC).replace(microsecond=0)
+
+
+def days_ago(days: int) -> datetime:
+    return START - timedelta(days=days)
+
+
+def define(store: lineate.Store, name: str, created_time: str | None) -> None:
+    """A view that is live from its first row on, and a service of all its features."""
+    view = lineate.View(name, CUSTOMER, {"amount": "int64"}, "at", created_time, counts_from="arrival")
+    store.apply(lineate.Service(f"{name}_model", [view]), quiet=True)
+
+
+def order(amount: int, reported: int = 5, customer: int = 1) -> dict[str, object]:
+    return {"customer_id": customer, "at": days_ago(6), "reported_at": days_ago(reported), "amount": amount}
+
+
+def now(store: lineate.Store, name: str) -> datetime:
+    """A time after all commits so far, and before all later ones."""
+    return store.get(f"{name}_model", {"customer_id": 1}).as_of
+
+
+def trained(store: lineate.Store, name: str, *times: datetime) -> list[int | None]:
+    labels = [{"customer_id": 1, "event_timestamp": time} for time in times]
+    return store.training_set(labels, f"{name}_model").to_arrow()[f"{name}__amount"].to_pylist()
+
+
+def test_a_named_created_time_keeps_its_values_and_is_no_feature(shared):
+    define(shared, "named", "reported_at")
+    shared.push("named", [order(100)])
+    assert shared.view("named").created_time == "reported_at"
+    assert list(shared.view("named").features) == ["amount"]
+    assert shared.sql("SELECT reported_at FROM named").to_arrow()["reported_at"].to_pylist() == [days_ago(5)]
+    assert trained(shared, "named", days_ago(1), now(shared, "named")) == [None, 100]
+
+
+@pytest.mark.parametrize("route", ["push", "ingest"])
+def test_the_latest_stated_time_counts_whenever_it_comes(shared, route):
+    name, write = f"ordered_{route}", getattr(shared, route)
+    define(shared, name, "reported_at")
+    write(name, [order(70, reported=4), order(100)])
+    first = now(shared, name)
+    write(name, [order(100)])
+    assert trained(shared, name, first, now(shared, name)) == [70, 70]
+
+
+@pytest.mark.parametrize("created_time", [None, "reported_at"])
+def test_a_restated_row_counts_from_the_arrival_of_the_wrong_one(shared, created_time):
+    name = f"restated_{created_time}".lower()
+    define(shared, name, created_time)
+    times = [now(shared, name)]
+    for amount in [100, 70]:
+        shared.push(name, [order(amount)])
+        times.append(now(shared, name))
+    shared.push(name, [order(50)], past="restate")
+    assert trained(shared, name, *times, now(shared, name)) == [None, 50, 50, 50]
+
+
+def test_each_replacement_of_a_live_load_counts_from_the_first_one(shared):
+    define(shared, "replaced", None)
+    before = now(shared, "replaced")
+    load = shared.ingest("replaced", [order(100)])
+    loaded = now(shared, "replaced")
+    shared.push("replaced", [order(70)])
+    for amount in [10, 20]:
+        load = shared.ingest("replaced", [order(amount)], replace=load.node, yes=True)
+        assert trained(shared, "replaced", before, loaded, now(shared, "replaced")) == [None, amount, 70]
+
+
+@pytest.mark.parametrize("created_time", [None, "reported_at"])
+def test_backdated_history_reaches_earlier_labels_but_its_correction_does_not(shared, created_time):
+    name = f"backdated_{created_time}".lower()
+    define(shared, name, created_time)
+    shared.push(name, [order(1, customer=2)])
+    since = now(shared, name) + timedelta(microseconds=1)
+    shared.push(name, [order(100)])
+    pushed = now(shared, name)
+    shared.push(name, [order(70)])
+    labels = [days_ago(1), pushed, now(shared, name)]
+    assert shared.backdate(name, since=since, plan=True) == 1
+    assert trained(shared, name, *labels) == [None, 100, 70]
+    assert [shared.backdate(name, since=since) for _ in range(2)] == [1, 0]
+    assert trained(shared, name, *labels) == [100, 100, 70]
