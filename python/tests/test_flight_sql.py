@@ -40,7 +40,7 @@ def cursor(served):
 
 def test_every_type_comes_back_as_it_went_in(cursor):
     cursor.execute("SELECT * FROM stock__history ORDER BY sku")
-    rows, sent = cursor.fetch_arrow_table(), stock.table()
+    rows, sent = cursor.fetch_arrow_table().drop_columns("known_at"), stock.table()
     assert rows.column_names == [*sent.column_names, "__deleted", "__commit_time"]
     result = compare(sent, rows.select(sent.column_names))
     assert result.equal, result.differences

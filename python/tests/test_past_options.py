@@ -15,7 +15,10 @@ CUSTOMER = lineate.Entity("customer", {"customer_id": "int64"})
 ORDERS = lineate.View(
     "orders", CUSTOMER, {"order_id": "int64", "amount": "int64"}, "at", "known_at", identity=["order_id"]
 )
-WITHOUT_CREATED_TIME = replace(ORDERS, name="plain", created_time=None)
+# Only a table without times has no created time.
+WITHOUT_CREATED_TIME = lineate.View(
+    "plain", CUSTOMER, {"order_id": "int64", "amount": "int64", "at": "timestamp"}, event_time=""
+)
 ORDER = {"customer_id": 1, "order_id": 1, "amount": 100, "at": "2024-03-01T00:00:00Z"}
 KNOWN_ORDER = ORDER | {"known_at": "2024-03-01T00:00:00Z"}
 
@@ -127,7 +130,7 @@ def test_python_describes_the_settings_and_checks_those_of_a_write(opened):
             write("orders", [KNOWN_ORDER], past="forget")
         write("plain", [ORDER | {"order_id": number}], past="restate")
         write("orders", [KNOWN_ORDER | {"order_id": number}], past="keep")
-    assert [len(opened.sql(f"SELECT * FROM {view}__events").to_arrow()) for view in ("plain", "orders")] == [2, 2]
+    assert [len(opened.sql(f"SELECT * FROM {view}__history").to_arrow()) for view in ("plain", "orders")] == [2, 2]
 
 
 @pytest.mark.parametrize("command", ["push", "ingest"])

@@ -1,7 +1,7 @@
 """A passed check and a plan say what can go wrong unnoticed."""
 
 import pytest
-from test_source_changes import DEFINITIONS, erase_first_customer, row, topic  # noqa: F401
+from test_source_changes import erase_first_customer, row, topic  # noqa: F401
 from test_source_folders import folders  # noqa: F401
 
 
@@ -36,13 +36,6 @@ def test_after_an_erasure_the_check_says_how_a_person_can_come_back(topic):  # n
     assert "erased" not in detail_of_passed_check(topic)
     erase_first_customer(topic)
     assert "erased person's old row" in detail_of_passed_check(topic)
-
-
-def test_a_plan_says_that_corrections_leak_until_the_fill(topic, capsys):  # noqa: F811
-    delayed = DEFINITIONS.replace("known, VIEW", "made + 1m,").replace(", SOURCE", "")
-    topic.store.apply(delayed, quiet=True)
-    topic.store.apply(delayed.replace("number, type: int64", "number, type: float64"), yes=True)
-    assert "until then, corrections" in " ".join(capsys.readouterr().out.split())
 
 
 @pytest.mark.long

@@ -62,14 +62,12 @@ def test_a_view_equals_its_table_after_many_changes(system: System, shape: Shape
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "failure"),
-    [("no deletions", "lookups: "), ("no created time", "the label"), ("no replay", r"'added_\d+': None")],
+    [("no deletions", "lookups: "), ("no replay", r"'added_\d+': None")],
 )
 def test_the_oracle_notices_a_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, failure: str) -> None:
     table = DeltaTable(tmp_path / "lake")
     if fault == "no deletions":
         table.source["changes"] = "append"
-    elif fault == "no created time":
-        table.created_time = None
     else:
         monkeypatch.setattr(lineate.Store, "replay_source", lambda *_, **__: None)
     with pytest.raises(AssertionError, match=failure):

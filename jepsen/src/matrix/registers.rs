@@ -38,6 +38,7 @@ views:
   - name: registers
     entity: register
     event_time: event_timestamp
+    past: restate
     features: [{name: value, type: int64}]
 services:
   - {name: all, features: [\"registers.*\"]}

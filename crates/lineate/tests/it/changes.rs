@@ -296,8 +296,8 @@ fn a_past_time_is_answered_as_the_service_did_then() {
     };
     assert_eq!(at(&then), (json!("s@v1"), json!("served"), json!(1)));
     assert_eq!(at(&format!("{then} --mode event")), (json!("s@v1"), json!("event"), json!(9)));
-    // There was no service yet.
-    assert_eq!(at("2024-01-01T12:00:00Z"), (json!("s@v1"), json!("default"), json!(9)));
+    // There was no service yet, and no correction.
+    assert_eq!(at("2024-01-01T12:00:00Z"), (json!("s@v1"), json!("default"), json!(1)));
     let text = place.embedded(&["get", "s", "--entity", "k=a", "--at", &then]).text();
     assert!(text.contains("served: what the service answered then"), "{text}");
 
@@ -340,7 +340,7 @@ fn the_whole_history_is_exported_with_its_times() {
         (&json!("2024-01-01T00:00:00.000000Z"), &json!(false))
     );
     assert!(rows[1]["__commit_time"].as_str() < rows[2]["__commit_time"].as_str(), "{rows:?}");
-    assert!(place.read("all.csv").starts_with("k,ts,x,__deleted,__commit_time\n"));
+    assert!(place.read("all.csv").starts_with("k,ts,known_at,x,__deleted,__commit_time\n"));
     let exists = place.embedded(&["export", "v", "--output", "all.csv"]);
     assert!(exists.code == Some(1) && exists.stderr.contains("--force"), "{}", exists.stderr);
     let nothing = place.embedded(&["export", "w", "--output", "w.csv"]);

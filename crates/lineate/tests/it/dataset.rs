@@ -34,9 +34,17 @@ fn undated() -> Place {
     place
 }
 
+/// Only a table without times has no created time.
+fn timeless() -> String {
+    UNDATED.replace("    event_time: event_timestamp\n    ttl: 3h\n", "")
+}
+
 #[test]
 fn mode_known_without_a_created_time_is_warned_of_before_and_after() {
-    let place = undated();
+    let place = Place::new();
+    place.write("weather.yaml", &timeless());
+    place.write("history.csv", "origin,temp\nJFK,21.5\nLGA,\n");
+    place.prepare();
     let create =
         ["dataset", "create", "d", "--spine", "labels.csv", "--service", "delay_model", "--mode", "known"];
     let said = "view `weather` has no created time";
@@ -62,9 +70,7 @@ fn mode_known_without_a_created_time_is_warned_of_before_and_after() {
     assert_eq!((&shown["matches"], &shown["warnings"]), (&made["matches"], &made["warnings"]));
     let text = place.embedded(&["dataset", "show", "d"]).text();
     assert!(text.contains(said), "{text}");
-    let run =
-        place.embedded(&["dataset", "create", "e", "--spine", "labels.csv", "--service", "delay_model"]);
-    assert_eq!((run.code, run.stderr.as_str()), (Some(0), ""));
+    place.json("dataset create e --spine labels.csv --service delay_model");
     assert_eq!(place.json("dataset show e")["warnings"], json!([]));
 }
 
@@ -81,7 +87,7 @@ fn a_training_set_says_how_many_rows_each_view_filled() {
     assert_eq!(counts(&made, 1), [2, 0, 2]);
     let text = place.embedded(&["dataset", "show", "delays"]).text();
     assert!(text.contains("VIEW      MODE    FILLED   NULL   EXPIRED\n"), "{text}");
-    assert!(text.contains("weather   event        2      1         1\n"), "{text}");
+    assert!(text.contains("weather   known        2      1         1\n"), "{text}");
 }
 
 #[test]
@@ -109,7 +115,7 @@ fn a_training_set_without_values_is_no_plain_success() {
     let first = "its first row is from 2013-06-01T11:00:00";
     let none = made("2013-05-31T11:00:00Z");
     assert_eq!(none.len(), 2, "{none:?}");
-    assert!(none[0].starts_with("no label found a row of view weather@v1 in mode event; "), "{none:?}");
+    assert!(none[0].starts_with("no label found a row of view weather@v1 in mode known; "), "{none:?}");
     assert!(none[1].contains("weather@v1 as dest") && none[1].contains(first), "{none:?}");
     // The row of LGA has no value.
     assert_eq!(made("2013-06-01T11:30:00Z"), ["features are null in all rows: `weather__temp`"]);
@@ -229,7 +235,7 @@ services: [{name: shelf, features: [sales.sold, stock.units]}]
 #[test]
 fn registering_a_model_repeats_the_warnings_of_its_training_set() {
     let place = Place::new();
-    place.write("weather.yaml", UNDATED);
+    place.write("weather.yaml", &timeless());
     place.json("apply weather.yaml");
     place.json("dataset create d --spine labels.csv --service delay_model --mode known");
     let run = place.embedded(&["model", "register", "m", "--dataset", "d"]);

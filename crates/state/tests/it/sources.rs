@@ -295,12 +295,7 @@ fn a_plan_warns_if_updates_of_a_table_would_give_wrong_values() {
         let plan =
             host.store.meta.catalog().plan(&read(json!({"project": "p", "views": [view]}))).expect("plans");
         let change = plan.changes.iter().find(|change| change.what == "source").expect("has a source");
-        let warnings = change.notices.iter().map(|notice| notice.message.as_str());
-        let (of_labels, others): (Vec<_>, Vec<_>) =
-            warnings.partition(|line| line.contains("has no created time"));
-        assert_eq!(!others.is_empty(), warns, "{view}");
-        let keeps_past = view["identity"] == "row" || view["source"]["cursor"] == event_time;
-        assert_eq!(of_labels.is_empty(), keeps_past, "{view}");
+        assert_eq!(!change.notices.is_empty(), warns, "{view}");
     }
 }
 

@@ -14,7 +14,7 @@ use lineate_types::{DurationUs, MatchMode, TimestampUs};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::json;
 
-use crate::store::{create_named, ingest, open, tester};
+use crate::store::{apply_with_given_times, create_named, ingest, open};
 
 const TTL: DurationUs = DurationUs(60_000);
 /// The views with their features. Only the first one has a created time and a time to live.
@@ -214,7 +214,7 @@ async fn check(node: &Node, number: u32, case: &Case) {
         writeln!(spine, "{at},{},{b},{}", text(label.a), text(label.c)).expect("memory");
     }
     let snapshot = case.snapshot.map(|load| TimestampUs(commit(load)));
-    let made = create_named(node, "random", "s", &spine, case.mode, snapshot).await.expect("joins");
+    let made = create_named(node, "random", "s@v1", &spine, case.mode, snapshot).await.expect("joins");
     let version = format!("random@v{}", made.versioned.version).parse().expect("a name");
     let dataset = node.records().dataset(&"p".parse().expect("a name"), &version).expect("exists");
     let batches = DatasetRows::new(node, &dataset).expect("stored").map(|batch| batch.expect("readable"));
@@ -249,7 +249,7 @@ fn training_sets_follow_the_point_in_time_contract() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = runtime.block_on(async {
         let node = open(directory.path()).await;
-        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+        apply_with_given_times(&node, definitions()).await;
         node
     });
     let mut runner =

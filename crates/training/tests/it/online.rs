@@ -19,7 +19,7 @@ use lineate_types::{DurationUs, HistoryId, MatchMode, TimestampUs, limits};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::json;
 
-use crate::store::{create_named, ingest, tester};
+use crate::store::{apply_with_given_times, create_named, ingest, tester};
 
 const TTL: DurationUs = DurationUs(60_000);
 
@@ -297,7 +297,8 @@ impl Case<'_, '_> {
             let rows = (0..KEYS).map(|key| format!("{as_of},{}\n", self.id(key)));
             let spine = format!("event_timestamp,id\n{}", rows.collect::<String>());
             let report =
-                create_named(self.node(), "looks", "s", &spine, Some(MatchMode::Served), Some(*as_of)).await;
+                create_named(self.node(), "looks", "s@v1", &spine, Some(MatchMode::Served), Some(*as_of))
+                    .await;
             let version = report.expect("joins").versioned.version;
             let project = "p".parse().expect("a name");
             let name = format!("looks@v{version}").parse().expect("a name");
@@ -322,7 +323,7 @@ fn check_histories(cache_bytes: usize, cases: u32) {
     let directory = tempfile::tempdir().expect("a directory");
     let store = runtime.block_on(async {
         let store = Store::open(directory.path(), cache_bytes).await;
-        store.node().definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+        apply_with_given_times(store.node(), definitions()).await;
         store
     });
     let store = std::cell::RefCell::new(store);

@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     contract::definitions,
-    store::{create_named, ingest, open, tester},
+    store::{apply_with_given_times, create_named, ingest, open, tester},
 };
 
 /// The views of the service `s`, and the aliases under which it uses them.
@@ -129,7 +129,7 @@ impl Pinned {
         [after, up_to]: [TimestampUs; 2],
     ) -> Changes {
         let made =
-            create_named(node, "again", "s", &self.spine, self.mode, Some(up_to)).await.expect("joins");
+            create_named(node, "again", "s@v1", &self.spine, self.mode, Some(up_to)).await.expect("joins");
         let again = columns(node, &dataset(node, "again", made.versioned.version));
         let (mut labels, mut counts) = (BTreeSet::new(), Vec::new());
         for ((name, stored), (_, again)) in columns(node, &self.state).into_iter().zip(again) {
@@ -223,7 +223,7 @@ async fn check(node: &Node, number: u32, steps: &[Step]) -> Vec<u64> {
         for (key, time) in labels {
             writeln!(spine, "{},{number}-{key},1,{number}-{}", at(*time), key / 2).expect("memory");
         }
-        let made = create_named(node, "pinned", "s", &spine, *mode, None).await.expect("joins").versioned;
+        let made = create_named(node, "pinned", "s@v1", &spine, *mode, None).await.expect("joins").versioned;
         let state = dataset(node, "pinned", made.version);
         pinned.push(Pinned { state, spine, labels: labels.clone(), mode: *mode });
     }
@@ -252,7 +252,7 @@ async fn check(node: &Node, number: u32, steps: &[Step]) -> Vec<u64> {
 async fn a_load_is_compared_with_the_set_and_not_with_the_load_before() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
-    node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+    apply_with_given_times(&node, definitions()).await;
     // The key, the event time and the value of each load, and whether it changes the set that was made after the first one.
     let loads = [
         (0, -6, 1, false),
@@ -327,7 +327,7 @@ fn check_cases(runtime: &Runtime, cases: u32) {
     let directory = tempfile::tempdir().expect("a directory");
     let node = runtime.block_on(async {
         let node = open(directory.path()).await;
-        node.definitions().apply(&tester(), &definitions(), false).await.expect("applies");
+        apply_with_given_times(&node, definitions()).await;
         node
     });
     let mut runner = TestRunner::new(ProptestConfig { cases, max_shrink_iters: 20, ..Default::default() });

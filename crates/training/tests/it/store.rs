@@ -6,9 +6,13 @@ use bytes::Bytes;
 use lineate_ledger::Commitment;
 use lineate_node::{
     DiskSpace, Node, SystemClock, SystemDisk,
-    api::{EntityKeys, ErasureTerm, LoadFile, LoadReport, LoadRequest, OnProgress, Options},
+    api::{EntityKeys, ErasureTerm, Intent, LoadFile, LoadReport, LoadRequest, OnProgress, Options},
 };
-use lineate_state::{catalog::authored::Definitions, command::CreateDataset};
+use lineate_state::{
+    catalog::{Revising, authored::Definitions},
+    command::CreateDataset,
+    level::Level,
+};
 use lineate_training::{DatasetReport, DatasetRequest, Result, RowsOfKeys, erase_entities, plan_erasure};
 use lineate_types::{Hash, MatchMode, Principal, TimestampUs, limits};
 use serde_json::json;
@@ -53,6 +57,15 @@ pub(crate) fn definitions() -> Definitions {
         }]
     }))
     .expect("valid definitions")
+}
+
+/// Applies definitions in the last revision whose writes store all times as they are sent. So a test of readers can store any history.
+/// Its training sets must name the version of their service.
+pub(crate) async fn apply_with_given_times(node: &Node, file: Definitions) {
+    let revising = Revising::at(Level::KEPT_PAST, false);
+    let applied =
+        node.definitions().apply_revising((&tester()).into(), file, Intent::Apply, revising, quiet()).await;
+    applied.expect("applies");
 }
 
 pub(crate) async fn open(path: &Path) -> Node {

@@ -61,10 +61,15 @@ pub(in crate::leaks) fn check(
     Ok(())
 }
 
+/// The created time of a row. A row of a live view has none, and counts from its commit.
+fn created_or_arrived(view: &ReadView<'_>, row: &SampledRow) -> Option<TimestampUs> {
+    row.rank.created_time.or(view.stored.can_be_live().then_some(row.rank.commit_time))
+}
+
 /// Finds the rows that mode `event` has admitted although they were created after their labels.
 fn check_created_times(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &RowSample<'_>) {
     let Some(created_time) = &view.stored.created_time else { return };
-    let early = rows.live_rows().filter_map(|(_, row)| Some((row, row.rank.created_time?)));
+    let early = rows.live_rows().filter_map(|(_, row)| Some((row, created_or_arrived(view, row)?)));
     let last_write = early.clone().map(|(row, _)| row.rank.commit_time).max();
     let column = (!view.is_foreign).then_some(created_time.as_str());
     let counts = view.for_each_window(|window| rows.count_labels([window], early.clone()));
@@ -87,7 +92,7 @@ fn check_created_times(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &
 /// Finds the values and the deletions that have replaced earlier versions without stating a later created time.
 fn check_versions(search: &mut LeakSearch<'_>, view: &ReadView<'_>, rows: &RowSample<'_>) -> Result<()> {
     let columns = read_columns(view);
-    let mut events = rewritten_events(rows);
+    let mut events = rewritten_events(view, rows);
     let mut asked_for = BTreeSet::new();
     if search.purpose == Purpose::Warning {
         // A write that was asked for need not be compared, unless it only repeats a change that was not.
@@ -228,9 +233,10 @@ fn read_columns<'v>(view: &'v ReadView<'_>) -> Vec<&'v Feature> {
 }
 
 /// The events that several writes have given the same times, and whose last version labels have read.
-fn rewritten_events(rows: &RowSample<'_>) -> Vec<Versions> {
+fn rewritten_events(view: &ReadView<'_>, rows: &RowSample<'_>) -> Vec<Versions> {
     let rank = |row: &usize| rows.rows[*row].rank;
-    let stated_time = |row: &usize| rank(row).created_time.max(Some(rank(row).event_time));
+    let stated_time =
+        |row: &usize| created_or_arrived(view, &rows.rows[*row]).max(Some(rank(row).event_time));
     let mut events = Vec::new();
     for event in rows.events().filter(|versions| versions.len() > 1) {
         let mut versions: Vec<usize> = event.collect();

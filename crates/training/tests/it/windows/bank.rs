@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::brute::{self, Cell, Feature, HOME_TTL, Identity, Moment, Row};
-use crate::store::{create_named, erase_rows, quiet, tester, upload};
+use crate::store::{apply_with_given_times, create_named, erase_rows, quiet, tester, upload};
 
 /// When the store begins.
 pub(super) const START: i64 = 1_800_000_000_000_000;
@@ -305,8 +305,8 @@ impl Bank {
         };
         let spine =
             format!("event_timestamp,card_id,merchant_id\n{}", labels.iter().map(line).collect::<String>());
-        let made =
-            create_named(self.node(), "set", self.service(), &spine, Some(mode), snapshot.map(TimestampUs));
+        let service = format!("{}@v1", self.service());
+        let made = create_named(self.node(), "set", &service, &spine, Some(mode), snapshot.map(TimestampUs));
         let name = format!("set@v{}", made.await.expect("joins").versioned.version).parse().expect("a name");
         let dataset = self.node().records().dataset(&"bank".parse().expect("a name"), &name).expect("exists");
         let batches = DatasetRows::new(self.node(), &dataset).expect("is stored");
@@ -411,7 +411,7 @@ impl Bank {
         ]);
         let file = json!({"project": "bank", "entities": entities, "views": views, "services": services});
         let file = serde_json::from_value(file).expect("valid definitions");
-        self.node().definitions().apply(&tester(), &file, false).await.expect("applies");
+        apply_with_given_times(self.node(), file).await;
     }
 
     fn shared_columns(rows: &[Row], merchant: &'static str) -> Vec<(&'static str, ArrayRef)> {

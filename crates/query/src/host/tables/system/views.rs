@@ -41,7 +41,7 @@ pub(super) const VIEWS: SystemTable = SystemTable {
                 &view.entity,
                 keys.collect::<Vec<_>>().join(", "),
                 &view.event_time,
-                view.written_created_time(),
+                view.written_created_time().filter(|_| view.states_created_time()),
                 view.ttl,
                 view.retention,
                 view.features.len(),

@@ -1,0 +1,95 @@
+"""`counts_from` is stored, asked for and passed on alike from every client."""
+
+import json
+import urllib.request
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import lineate
+import pyarrow as pa
+import pytest
+from program import serving
+from pyarrow import flight
+
+CUSTOMER = lineate.Entity("customer", {"customer_id": "int64"})
+SCORES = lineate.View("scores", CUSTOMER, {"score": "int64"}, "at")
+RISK = lineate.Service("risk", ["scores.score"])
+
+
+def days_ago(days: int) -> datetime:
+    return datetime.now(UTC) - timedelta(days=days)
+
+
+def row(customer: int, days: int = 30) -> dict:
+    return {"customer_id": customer, "at": days_ago(days).isoformat(), "score": customer}
+
+
+def label(store: lineate.Store, customer: int) -> int | None:
+    """What a label of yesterday gets."""
+    found = store.get_batch("risk", [{"customer_id": customer}], at=days_ago(1), mode="known")
+    return found.to_arrow()["scores__score"][0].as_py()
+
+
+@pytest.fixture
+def live(opened):
+    opened.apply(SCORES, RISK, quiet=True)
+    opened.ingest("scores", [row(1)])
+    opened.push("scores", [row(2, days=0)])
+    return opened
+
+
+def test_history_counts_from_its_own_time_and_a_late_push_from_its_arrival(live):
+    live.push("scores", [row(3)])
+    live.push("scores", [row(4)], counts_from="own_time")
+    assert [label(live, customer) for customer in (1, 3, 4)] == [1, None, 4]
+
+
+@pytest.mark.parametrize(("counts_from", "seen"), [("own_time", 3), ("arrival", None)])
+def test_a_late_load_must_say_from_when_it_counts(live, counts_from, seen):
+    for past in (None, "keep", "restate"):
+        with pytest.raises(lineate.LineateError, match="counts_from") as refusal:
+            live.ingest("scores", [row(3)], past=past)
+        assert refusal.value._code == "needs_counts_from"
+    live.ingest("scores", [row(3)], counts_from=counts_from)
+    assert label(live, 3) == seen
+
+
+def test_the_view_can_answer_for_its_loads(live):
+    live.apply(replace(SCORES, counts_from="own_time"), quiet=True)
+    live.ingest("scores", [row(3)])
+    assert label(live, 3) == 3
+
+
+def test_replacing_all_starts_the_history_afresh(opened):
+    opened.apply(SCORES, RISK, quiet=True)
+    opened.ingest("scores", [row(1)])
+    opened.ingest("scores", [row(2, days=0)])
+    opened.ingest("scores", [row(3)], replace="all", yes=True)
+    opened.ingest("scores", [row(4)])
+    assert [label(opened, customer) for customer in (1, 3, 4)] == [None, 3, 4]
+
+
+def test_the_command_line_flight_and_http_pass_it_on(place):
+    definitions = {"project": "shop", "entities": [CUSTOMER.document()], "views": [SCORES.document()]}
+    place.json("apply", "-", stdin=json.dumps(definitions))
+    for customer, command in enumerate(("push", "ingest")):
+        file = place.write(f"{command}.ndjson", json.dumps(row(customer)))
+        place.json(command, "scores", file, "--counts-from", "arrival")
+    late = place.write("late.ndjson", json.dumps(row(2)))
+    assert "--counts-from" in place.run("ingest", "scores", late).stderr
+    place.json("ingest", "scores", late, "--counts-from", "own_time")
+
+    with serving(place.directory) as server, flight.connect(f"grpc://{server.address}") as client:
+        table = pa.Table.from_pylist([row(3)])
+        descriptor = flight.FlightDescriptor.for_path("view", "scores", "counts_from=own_time")
+        writer, reader = client.do_put(descriptor, table.schema)
+        with writer:
+            writer.write_table(table)
+            writer.done_writing()
+            assert reader.read() is not None
+        url, body = f"http://{server.address}/v1/push/scores?counts_from=own_time", json.dumps(row(4)).encode()
+        urllib.request.urlopen(urllib.request.Request(url, body, {"content-type": "application/json"})).close()
+
+        with lineate.connect(server.address) as store:
+            history = store.sql("SELECT customer_id FROM scores__history WHERE known_at IS NOT NULL ORDER BY 1")
+            assert history.to_arrow()["customer_id"].to_pylist() == [2, 3, 4]
