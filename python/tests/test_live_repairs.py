@@ -1,4 +1,4 @@
-"""A live view keeps the times that its rows state, and its repairs count from the arrivals of the rows that they repair."""
+"""A live view keeps the times that its rows state, and a repair counts from the arrival of the row that it repairs."""
 
 from datetime import UTC, datetime, timedelta
 

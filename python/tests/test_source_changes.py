@@ -293,16 +293,20 @@ def test_loaded_rows_and_further_snapshots_are_no_second_rows(topic: Topic) -> N
 
 @pytest.mark.parametrize("view", ["", EVENTS], ids=["states", "events"])
 def test_a_plain_change_with_the_old_created_time_spares_earlier_labels(topic: Topic, view: str) -> None:
-    topic.follow("format: json", view)
     amounts = {10: 5, 20: 6, 30: 5, 40: 7}
     for second, amount in amounts.items():
         topic.send(row(1, amount), second)
+    assert topic.producer.flush(DEADLINE_S) == 0
+    topic.follow("format: json", view)
+    # Only the backlog counts from its timestamps. The changes of the second key come after the source has caught up.
     for second, amount in amounts.items():
-        topic.send(row(2, amount), second)
         topic.wait()
+        topic.send(row(2, amount), second)
+    topic.wait()
     for _ in range(2):
         for second, amount in amounts.items():
-            assert topic.served(1, 2, at=time(second + 1)) == [amount, amount]
+            assert topic.served(1, 2, at=time(second + 1)) == [amount, 5]
+        assert topic.served(1, 2) == [7, 7]
         topic.store.replay_source("v", yes=True)
 
 
@@ -362,15 +366,18 @@ def test_conditions_select_the_rows_of_a_table(postgresql, tmp_path, reading):  
 
 @pytest.mark.parametrize("view", ["", EVENTS], ids=["states", "events"])
 def test_a_cancellation_with_the_old_created_time_spares_earlier_labels(topic, view):
-    topic.follow("deleted: {type: cancelled}", view)
     topic.send(row(1, 5, type="paid"), 1)
-    topic.wait()
     topic.send(row(2, 6, type="paid"), 1)
-    for key in (1, 2):
-        topic.send(row(key, None, type="cancelled"), 10)
+    topic.send(row(2, None, type="cancelled"), 10)
+    assert topic.producer.flush(DEADLINE_S) == 0
+    topic.follow("deleted: {type: cancelled}", view)
+    topic.wait()
+    topic.send(row(1, None, type="cancelled"), 10)
     topic.wait()
     assert topic.served(1, 2, at=time(9)) == [5, 6]
-    assert topic.served(1, 2, at=time(11)) == [None, None]
+    # The source had caught up before the cancellation of the first key came.
+    assert topic.served(1, 2, at=time(11)) == [5, None]
+    assert topic.served(1, 2) == [None, None]
 
 
 @pytest.mark.parametrize("changes", ["upsert", "debezium"])

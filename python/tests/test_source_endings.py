@@ -238,13 +238,12 @@ def test_an_upsert_only_fails_the_check_if_it_loses_to_a_state_ahead(topic: Topi
 
 
 @pytest.mark.parametrize("source", ["format: json", "changes: upsert"])
-def test_a_change_with_two_old_times_fails_the_check(topic: Topic, source: str) -> None:  # noqa: F811
+def test_a_change_with_two_old_times_spares_earlier_labels(topic: Topic, source: str) -> None:  # noqa: F811
     topic.follow(source)
-    for amount, second in [(5, 1), (5, 1), (6, 2)]:
-        topic.send(row(1, amount, 1), second, key="1")
+    for amount in [5, 6, 5, 7]:
+        topic.send(row(1, amount, 1), 1, key="1")
         assert not topic.wait().doubt
-    topic.send(row(1, 7, 1), 1, key="1")
-    assert "earlier labels" in (topic.wait().doubt or "")
+        assert (topic.served(1, at=time(2)), topic.served(1)) == ([5], [amount])
 
 
 def test_an_event_that_moves_backwards_many_times_counts_once(topic: Topic) -> None:  # noqa: F811

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use lineate_node::{Result, api::Messages, sources::findings::LastingDoubt};
 use lineate_replica::timing::{TimingRule, latest_event, timed_rows};
 use lineate_segment::{run::batch_bytes, schema::ViewSchema};
-use lineate_state::command::SourceStep;
+use lineate_state::{catalog::sources::Changes, command::SourceStep};
 use lineate_types::TimestampUs;
 use tokio::time::{Instant, sleep};
 
@@ -91,8 +91,10 @@ impl SourceWriter<'_> {
         }
         let ended = self.screen_messages(batch).await?;
         self.time_messages(batch)?;
-        // The messages of a retry were read long ago, and must not pass those that have followed them.
-        let read_until = if is_retry { TimestampUs::MIN } else { self.read_until() };
+        // The messages of a retry were read long ago, and must not pass those that have followed them. Debezium states when its database
+        // has made each change.
+        let keeps_times = is_retry || self.stored.source.changes == Some(Changes::Debezium);
+        let read_until = if keeps_times { TimestampUs::MIN } else { self.read_until() };
         self.date_messages(batch, read_until).await?;
         let of_changes = self.reconcile(batch, is_retry, read_until).await?;
         self.date_delayed_changes(batch, read_until).await?;
