@@ -157,7 +157,7 @@ def test_a_held_row_is_corrected_after_its_identity_changed_type(store, before, 
     for kind, amount, ids in [(before, 99, (1, 1)), (after, 20, (1, 2))]:
         options = {"identity": ["n"], "rules": [ln.Rule("small", "amount < 50", "hold")]}
         view = ln.View(name, USER, {"amount": "int64", "n": kind}, event_time="ts", created_time="ts + 1m", **options)
-        store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), yes=True, quiet=True)
+        store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), empty=True, yes=True, quiet=True)
         store.push(name, [row(user, amount, n=str(n) if kind == "string" else n) for user, n in enumerate(ids, 1)])
     assert [then_and_now(store, name, user) for user in (1, 2)] == [[None, 20], [20, 20]]
 
@@ -289,7 +289,7 @@ def test_a_delta_table_has_the_times_from_which_corrections_count(tmp_path):
         server.client.json("export", "tabled", "--stop")
 
         # The repair is also written at the times of both corrections.
-        repair = served.ingest("tabled", [row(1, 30)])
+        repair = served.ingest("tabled", [row(1, 30)], past="restate")
         assert export_and_join(server, served, "tabled") == (3, [30, 30])
         served.withdraw(repair, yes=True)
         assert export_and_join(server, served, "tabled") == (0, [10, 21])
@@ -339,7 +339,7 @@ def test_a_repair_during_a_delta_export_leaks_no_correction(tmp_path, is_earlier
     ):
         if not is_earlier:
             corrected_before.write(served, "changed")
-        handler = RepairingProxy(channel, lambda: served.ingest("changed", [row(1, 30)]))
+        handler = RepairingProxy(channel, lambda: served.ingest("changed", [row(1, 30)], past="restate"))
         proxy = grpc.server(ThreadPoolExecutor(2), handlers=[handler])
         port = proxy.add_insecure_port("127.0.0.1:0")
         proxy.start()
@@ -405,14 +405,13 @@ def test_corrections_that_have_the_delay_can_be_edited_and_repaired(earlier):
         assert [then_and_now(earlier, "joined", user) for user in (1, 2)] == [[amount, amount]] * 2
 
 
-def test_only_a_correction_that_states_the_delay_gets_a_warning(store):
-    define(store, "warned")
+def test_a_correction_that_states_the_delay_gets_no_warning(store):
+    define(store, "unwarned")
     stated = row(1, 10, known_at=PAID + pd.Timedelta(minutes=1))
     with warnings.catch_warnings(action="error", category=ln.DataWarning):
-        store.push("warned", stated)
-        store.push("warned", row(1, 20))
-    with pytest.warns(ln.DataWarning, match="equals the delay"):
-        store.push("warned", stated)
+        for pushed in (stated, row(1, 20), stated | {"amount": 30}):
+            store.push("unwarned", pushed)
+    assert then_and_now(store, "unwarned") == [10, 30]
 
 
 @pytest.mark.parametrize("suffix", ["", "__events"])
@@ -427,8 +426,7 @@ def test_a_row_that_is_read_changed_and_pushed_back_leaves_earlier_labels_alone(
         assert store.get(f"of_{name}", {"id": 1}, at=before, mode="known")[0][f"{name}__amount"] == amount - 10
         assert then_and_now(store, name) == [10, amount]
 
-    # The notice names a load as the way to repair the past.
-    store.ingest(name, edited.drop(columns="known_at"))
+    store.ingest(name, edited.drop(columns="known_at"), past="restate")
     assert then_and_now(store, name) == [40, 40]
 
 
@@ -481,7 +479,7 @@ def test_a_training_set_verifies_after_its_first_version_is_withdrawn(store):
     define(store, "undone")
     first = store.ingest("undone", [row(1, 10), row(2, 10)])
     store.push("undone", row(1, 20))
-    repair = store.ingest("undone", [row(2, 30)])
+    repair = store.ingest("undone", [row(2, 30)], past="restate")
     labels = [{"id": user, "event_timestamp": LABELLED} for user in (1, 2)]
     trained = store.training_set(labels, "of_undone", name="before_undoing")
     for load in (first, repair):

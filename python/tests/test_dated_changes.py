@@ -40,11 +40,11 @@ class Payments:
         self.source = {"connection": "inbox", "files": f"{name}/*.parquet", "every": "1h"}
 
     def define(self, created_time="made", identity=("n",), features=None, **options):
-        self.created_time = created_time
+        self.created_time, self.past = created_time, options.get("past", "restate")
         features = {"n": "int64", "amount": "int64"} | (features or {})
         options |= {"event_time": "ts", "created_time": created_time, "identity": identity and list(identity)}
         service = ln.Service(f"of_{self.name}", [f"{self.name}.{feature}" for feature in features])
-        self.store.apply(ln.View(self.name, USER, features, **options), service, yes=True, quiet=True)
+        self.store.apply(ln.View(self.name, USER, features, **options), service, empty=True, yes=True, quiet=True)
 
     def row(self, amount, **more):
         made = {"made": MADE} if self.created_time == "made" else {}
@@ -55,8 +55,9 @@ class Payments:
         for amount in amounts:
             self.store.push(self.name + version, self.row(amount, **more))
 
-    def load(self, *rows, version="", **options):
-        return self.store.ingest(self.name + version, pa.Table.from_pylist(list(rows)), again=True, **options)
+    def load(self, *rows, version=""):
+        """Restates, unless the view keeps the past."""
+        return self.store.ingest(self.name + version, pa.Table.from_pylist(list(rows)), again=True, past=self.past)
 
     def put(self, **files):
         """Lets the source find some files at once."""
@@ -403,5 +404,5 @@ def test_history_in_the_order_of_its_keys_finds_the_few_keys_that_are_stored(vie
     view.define(past="keep")
     view.load(*(view.row(100, id=id) for id in range(0, 4_000, 100)), view.row(100))
     view.store.push(view.name, [view.row(70, id=id) for id in range(4_000)])
-    dated = view.sql(f"SELECT count(*) AS dated FROM VIEW__history WHERE made > '{LABELLED}'")
+    dated = view.sql(f"SELECT count(*) AS dated FROM VIEW__history WHERE known_at > '{LABELLED}'")
     assert (dated, view.seen(LABELLED)) == ([{"dated": 41}], [100, 70])

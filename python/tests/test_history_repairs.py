@@ -74,18 +74,13 @@ def test_the_request_chooses_the_past_and_then_the_view(shared, times, route, of
     order = Order(shared, times, past=of_view)
     order.write("ingest", 100)
     assert DATED not in order.notices and RESTATED not in order.notices
-    always_keeps = (times, route) == ("delay", "push")
-    if always_keeps and of_request == "restate":
-        with pytest.raises(lineate.InvalidError, match="restate"):
-            order.write(route, 70, past=of_request)
-        return
 
     order.write(route, 70, past=of_request)
 
-    restates = not always_keeps and (of_request or of_view or {"push": "keep", "ingest": "restate"}[route]) == "restate"
+    restates = (of_request or of_view) == "restate"
     assert order.lookups == [100, 70]
     assert order.labels() == ([70, 70, 70] if restates else [100, 100, 70])
-    if of_request or always_keeps:
+    if of_request or (times, route) == ("delay", "push"):
         assert DATED not in order.notices and RESTATED not in order.notices
     elif restates:
         assert RESTATED in order.notices and DATED not in order.notices
@@ -93,7 +88,8 @@ def test_the_request_chooses_the_past_and_then_the_view(shared, times, route, of
         assert DATED in order.notices and "past" in order.notices
 
 
-@pytest.mark.parametrize(("times", "route"), [("fixed", "ingest"), ("fixed", "push"), ("delay", "ingest")])
+@WITH_OLD_TIMES
+@pytest.mark.parametrize("route", ["push", "ingest"])
 def test_a_restating_write_supersedes_the_changes_that_the_store_has_dated(shared, times, route):
     order = Order(shared, times)
     order.write("ingest", 100)

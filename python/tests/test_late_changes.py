@@ -20,7 +20,7 @@ def trained(store, service, users, at):
 
 
 @pytest.mark.parametrize("has_identity", [False, True])
-def test_only_first_versions_and_loads_keep_the_delay(shared, has_identity):
+def test_only_first_versions_and_repairs_keep_the_delay(shared, has_identity):
     name = "events" if has_identity else "rows"
     identity = ["payment"] if has_identity else None
     view = ln.View(name, USER, COLUMNS, event_time="ts", created_time="ts + 1m", identity=identity)
@@ -32,7 +32,7 @@ def test_only_first_versions_and_loads_keep_the_delay(shared, has_identity):
     shared.push(view, [row(corrected, 20), row(repeated, 10), row(other_event, 20, payment=2)])
     shared.push(view, [row(deleted, 10) | {"__deleted": True}])
     shared.push(view, [row(stated, 20, known_at=PAID + DAY)])
-    shared.ingest(view, [row(repaired, 20)])
+    shared.ingest(view, [row(repaired, 20)], past="restate")
 
     assert trained(shared, service, users, pd.Timestamp.now("UTC")) == [20, None, 10, 20, 20, 20]
     assert trained(shared, service, users, PAID + 2 * DAY) == [10, 10, 10, 20, 20, 20 if has_identity else 10]

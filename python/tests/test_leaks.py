@@ -256,7 +256,7 @@ def define_fines(store, name):
 
 
 @pytest.mark.parametrize("how", ["default", "restate", "replace", "pushed", "keep", "push_keeps", "dated", "same"])
-def test_a_restated_value_is_a_fact_and_warns_unless_it_was_asked_for(shared, how):
+def test_a_restated_value_is_a_fact_but_was_asked_for(shared, how):
     view, first = define_fines(shared, f"fines_{how}")
     waived = fine_rows(range(3), cents=0)
     match how:
@@ -274,12 +274,18 @@ def test_a_restated_value_is_a_fact_and_warns_unless_it_was_asked_for(shared, ho
             load(shared, view, fine_rows(range(29)))
 
     training, warning = train(shared, view.name, FINED)
-    features = [f"{view.name}__cents", f"{view.name}_sums__cents_9d"] * (
-        how in ("default", "restate", "replace", "pushed")
-    )
+    features = [f"{view.name}__cents", f"{view.name}_sums__cents_9d"] * (how in ("restate", "replace", "pushed"))
     assert found(training.leaks()) == {("restated", "fact", feature, "cents", 3) for feature in features}
-    assert ("has changed cents" in warning and "3 of 30 labels" in warning) if how == "default" else not warning
+    assert not warning
     assert all('repeat it with `past="keep"`' in finding.message for finding in training.leaks().findings)
+
+
+def test_a_live_correction_is_no_restatement(shared):
+    view, _ = define_fines(shared, "fines_live")
+    for cents in (100, 0):
+        load(shared, view, fine_rows([30], cents), counts_from="arrival")
+    training, warning = train(shared, view.name, [label(30, datetime.now(UTC))])
+    assert training.leaks() and not warning
 
 
 def test_replaced_rows_without_a_later_version_are_listed_as_not_checked(shared):
@@ -298,7 +304,7 @@ def test_a_restated_deletion_affects_every_feature_and_a_new_column_none(shared)
     assert set(training.to_arrow()["wider__days"].to_pylist()) == {4}
     assert training.leaks() and not warning
 
-    load(shared, wider, [row | {"days": 4, "__deleted": True} for row in fine_rows([7])])
+    load(shared, wider, [row | {"days": 4, "__deleted": True} for row in fine_rows([7])], past="restate")
     report = train(shared, "wider", FINED)[0].leaks()
     assert ("restated", "fact", "wider_sums__n_9d", None, 1) in found(report)
     assert ("restated", "fact", "wider__desk", None, 1) in found(report)
@@ -526,18 +532,18 @@ def test_an_accepted_finding_neither_warns_nor_fails_and_makes_no_version(shared
 
 def test_an_accepted_restatement_covers_only_earlier_writes(shared):
     view, _ = define_fines(shared, "repaired")
-    load(shared, view, fine_rows(range(3), cents=7))
+    load(shared, view, fine_rows(range(3), cents=7), past="restate")
     accept = [Accept("restated", "cents", why="they were in euros")]
     shared.apply(replace(view, accept=accept), quiet=True)
-    load(shared, view, fine_rows(range(4), cents=7)[:-2] + fine_rows([20]))
+    load(shared, view, fine_rows(range(4), cents=7)[:-2] + fine_rows([20]), past="restate")
     training, warning = train(shared, "repaired", FINED)
     assert training.leaks() and len(training.leaks().accepted) == 2 and not warning
 
     # Accepting something else does not renew it, but a new reason does.
-    load(shared, view, fine_rows([9], cents=0))
+    load(shared, view, fine_rows([9], cents=0), past="restate")
     shared.apply(replace(view, accept=[*accept, Accept("tells_label", "desk", why="it is a rule")]), quiet=True)
-    training, warning = train(shared, "repaired", FINED)
-    assert not training.leaks() and "has changed cents" in warning
+    training, _ = train(shared, "repaired", FINED)
+    assert "has changed cents" in training.leaks().findings[0].message
     shared.apply(replace(view, accept=[Accept("restated", "cents", why="two repairs")]), quiet=True)
     assert training.leaks()
 

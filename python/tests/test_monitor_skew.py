@@ -45,7 +45,8 @@ class ServedModel:
         log.close()
 
     def load(self, users, age, x):
-        return self.store.ingest(self.name, pd.DataFrame({"id": range(users), "ts": self.now - age, "x": x, "same": 1}))
+        rows = pd.DataFrame({"id": range(users), "ts": self.now - age, "x": x, "same": 1})
+        return self.store.ingest(self.name, rows, past="restate")
 
     def training(self, at):
         return self.store.training_set(pd.DataFrame({"id": self.ids, "event_timestamp": at}), self.name, mode=self.mode)

@@ -107,8 +107,8 @@ def test_the_same_file_with_other_columns_is_other_rows(shared):
 def test_a_version_that_starts_empty_gets_the_rows_without_a_withdrawal(shared):
     view = defined(shared, "changed")
     first = shared.ingest(view, rows(a=1), replace="all")
-    view = replace(view, created_time="at + 0s")
-    shared.apply(lineate.Service("changed_model", [view]), quiet=True, yes=True)
+    view = replace(view, created_time="at + 1s")
+    shared.apply(lineate.Service("changed_model", [view]), empty=True, quiet=True, yes=True)
     assert [shared.ingest(view, rows(a=1), replace="all") for _ in range(2)] == [1, 0]
     assert served(shared, "changed") == [1, None, None] and shared.withdraw(first, plan=True).at is None
 
@@ -254,8 +254,8 @@ def test_held_rows_are_replaced_too(shared, name, earlier, new):
 def test_rows_that_an_earlier_version_has_held_are_replaced_too(shared):
     view = defined(shared, "held_before", rules=[lineate.Rule("small", "x < 100", "hold")])
     shared.ingest(view, rows(a=1, b=500))
-    view = replace(view, created_time="at + 0s")
-    shared.apply(lineate.Service("held_before_model", [view]), quiet=True, yes=True)
+    view = replace(view, created_time="at + 1s")
+    shared.apply(lineate.Service("held_before_model", [view]), empty=True, quiet=True, yes=True)
     assert shared.plan_ingest(view, rows(a=1), replace="all").withdrawal
     assert [shared.ingest(view, rows(a=1, c=600), replace="all", yes=True) > 0 for _ in range(2)] == [True, False]
     assert shared.sql("SELECT x FROM held_before_held").to_arrow()["x"].to_pylist() == [600]
