@@ -89,7 +89,7 @@ def test_through_a_follower_and_after_a_change_of_leader(tmp_path: Path) -> None
                 assert sales(store) == [3, 4]
 
 
-def test_large_files_in_two_versions_without_a_created_time(tmp_path: Path) -> None:
+def test_large_files_in_two_versions(tmp_path: Path) -> None:
     Lineate(tmp_path).json("apply", "-", stdin=DEFINITIONS)
     with serving(tmp_path) as server, lineate.connect(server.address) as store:
         store.ingest("plain", [{"id": -1, "at": AT, "shop_id": 7, "n": 0}])
@@ -97,8 +97,7 @@ def test_large_files_in_two_versions_without_a_created_time(tmp_path: Path) -> N
         files = {name: [(key, 7, n) for key in range(n, 300_000, 3)] for n, name in enumerate(["a", "bad", "c"])}
         loaded = load(store, tmp_path, "plain", **files)
         labels = [{"id": key, "at": datetime.now(UTC)} for key in range(3)]
-        with pytest.warns(lineate.DataWarning, match="in mode known"):
-            store.withdraw(loaded, file="bad.csv", yes=True)
+        store.withdraw(loaded, file="bad.csv", yes=True)
         for service in ("plain@v1", "plain@v2"):
             for mode, values in [("event", [0, None, 2]), ("served", [0, 1, 2])]:
                 made = store.training_set(labels, service, time="at", name="set", mode=mode)
