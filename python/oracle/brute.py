@@ -53,7 +53,7 @@ def winners(view: View, log: Log, keys: list[list], times_us: list[int], mode: s
 
 
 def _events(view: View, log: Log) -> list:
-    """For each row, a value that the versions of its event share. A row with a null in its identity is an event of its own."""
+    """For each row, what the versions of its event share. A row with a null in its identity is an event of its own."""
     times_us = log.event_us.to_pylist()
     if view.identity is None:
         return [None] * len(times_us)

@@ -55,13 +55,13 @@ def test_all_versions_get_the_value_and_no_other_column_changes(store, name, cre
 
     define(store, name, ["amount", "tip"], created_time=created_time, identity=["n"])
     export = [event(1, amount=2, tip=3), event(2, amount=10, tip=30)]
-    assert store.fill(name, values=export) == (3 if created_time else 1)
+    assert store.fill(name, values=export) == 3
     assert store.fill(name, values=export) == 0
     assert {mode: trained(1, mode) for mode in before} == before
     assert dict(store.get(f"of_{name}@v1", KEYS)[0]) == live
     after = trained(2, None)
     for tips in (f"{name}_user__tip_all", f"{name}_shop__tip_all"):
-        assert after[tips] == ([33, 33, 3, 3] if created_time else [3] * 4)
+        assert after[tips] == [33, 33, 3, 3]
         assert store.get(f"of_{name}", KEYS)[0][tips] == 3
 
 
@@ -148,13 +148,46 @@ def test_a_load_counts_its_rows_that_lose(store):
         store.ingest("losing", rows)
 
 
-def test_a_plain_view_has_each_row_once_and_warns_old_jobs(store):
+def test_a_plain_view_has_each_row_once_and_old_jobs_keep_its_values(store):
     define(store, "plain", ["amount"])
     store.push("plain", [event(0, amount=1), event(0, amount=2), event(0, id=2, amount=10)])
     store.push("plain", event(0, id=2, amount=None, __deleted=True))
     define(store, "plain", ["amount", "tip"])
     store.fill("plain", values=[{"id": 1, "ts": TIME, "tip": 3}])
     assert store.sql("SELECT amount, tip FROM plain__events").to_arrow().to_pylist() == [{"amount": 2, "tip": 3}]
-    for write in (store.push, store.ingest):
-        with pytest.warns(lineate.DataWarning, match="loses its backfilled values"):
-            write("plain@v1", [event(0, amount=2)])
+    for write, amount in ((store.push, 5), (store.ingest, 6)):
+        write("plain@v1", [event(0, amount=amount), event(0, id=3, amount=1)], past="restate")
+        found = store.sql("SELECT amount, tip FROM plain__events ORDER BY id").to_arrow().to_pylist()
+        assert found == [{"amount": amount, "tip": 3}, {"amount": 1, "tip": None}]
+
+
+def test_a_backfill_follows_the_withdrawal_of_its_rows(store):
+    def events() -> list[tuple]:
+        found = store.sql("SELECT n, amount, tip, fee FROM undone__events ORDER BY n").to_arrow().to_pylist()
+        return [tuple(row.values()) for row in found]
+
+    define(store, "undone", ["amount"], identity=["n"])
+    store.ingest("undone", [event(1, amount=1), event(2, amount=2)])
+    wrong = store.ingest("undone", [event(2, amount=200), event(3, amount=300)], past="restate")
+    define(store, "undone", ["amount", "tip", "fee"], identity=["n"])
+    for feature, factor in (("tip", 10), ("fee", 100)):
+        store.fill("undone", values=[{"id": 1, "ts": TIME, "n": n, feature: factor * n} for n in (1, 2, 3)])
+    store.push("undone", event(1, amount=5, tip=7, fee=None))
+
+    assert store.withdraw(wrong, yes=True).computed == {}
+    assert events() == [(1, 5, 7, None), (2, 2, 20, 200)]
+
+
+def test_a_lookup_gets_the_latest_event_that_is_not_deleted(store):
+    def amounts() -> list[int | None]:
+        found = store.get("of_cancelled", KEYS)
+        trained = store.training_set([KEYS | {"event_timestamp": found.as_of}], "of_cancelled").to_arrow()
+        queried = store.sql("SELECT max(amount) AS amount FROM cancelled").to_arrow()
+        return [found[0]["cancelled__amount"], trained["cancelled__amount"][0].as_py(), queried["amount"][0].as_py()]
+
+    define(store, "cancelled", ["amount"], identity=["n"])
+    times = {1: TIME, 2: TIME + pd.Timedelta(days=1), 3: TIME + pd.Timedelta(days=1)}
+    store.ingest("cancelled", [event(n, ts=time, amount=10 * n) for n, time in times.items()])
+    for deleted, remaining in ((2, 30), (3, 10), (1, None)):
+        store.push("cancelled", event(deleted, ts=times[deleted], amount=None) | {"__deleted": True})
+        assert amounts() == [remaining] * 3

@@ -112,38 +112,28 @@ def test_a_backtest_is_corrected_in_its_own_mode(store):
 
 
 @pytest.mark.parametrize("days", [2, 10], ids=["read the load", "missed the replacement"])
-def test_an_outdated_refresh_is_undecided_until_it_is_repeated(server, store, days):
+def test_a_replaced_refresh_decides_the_predictions_that_used_the_old_one(store, days):
     bad = load(store, days, {2: 999})
     store.refresh("recent")
     score(store, "a", "derived")
     load(store, 2, {2: 21}, replace=bad)
-
-    with pytest.warns(lineate.DataWarning, match="1 of the changed predictions also have features"):
-        found = store.changed_predictions(bad)
-    (changed,) = found.predictions.to_pylist()
-    names = ("prediction_id", "reason", "corrected.people__income", "corrected.recent__top", "undecided_features")
-    assert [changed[name] for name in names] == ["a2", None, 21, None, ["recent__top"]]
-    assert sorted(found.undecided["prediction_id"].to_pylist()) == ["a1", "a3"]
-    (printed,) = server.client.json("recall", bad.node, "--predictions", "--changed")["predictions"]
-    assert (printed["features"], printed["undecided_features"]) == (["people__income", "recent__top"], ["recent__top"])
-
-    store.refresh_outdated()
     score(store, "after", "derived")
     assert corrected(store, bad, "recent__top") == [("a2", 21)]
 
 
 @pytest.mark.parametrize(("days", "is_decided"), [(3, False), (10, True)], ids=["read", "not read"])
 @pytest.mark.parametrize("route", ["ingest", "push"])
-def test_a_repeated_refresh_that_has_read_newer_rows_stays_undecided(store, route, days, is_decided):
+def test_a_repeated_refresh_that_has_read_newer_rows_stays_undecided(server, store, route, days, is_decided):
     bad = load(store, 2, {2: 999})
     store.refresh("recent")
     score(store, "a", "derived")
     getattr(store, route)("people", [{"id": 2, "at": NOW - timedelta(days=days), "income": 500}])
     load(store, 2, {2: 21}, replace=bad)
-    store.refresh_outdated()
     (changed,) = store.changed_predictions(bad).predictions.to_pylist()
     wanted = (21, None) if is_decided else (None, ["recent__top"])
     assert (changed["corrected.recent__top"], changed["undecided_features"]) == wanted
+    (printed,) = server.client.json("recall", bad.node, "--predictions", "--changed")["predictions"]
+    assert ("recent__top" in (printed.get("undecided_features") or [])) != is_decided
 
 
 def test_a_key_that_only_the_repeated_refresh_has_ends_with_the_next_refresh(store):
@@ -153,7 +143,6 @@ def test_a_key_that_only_the_repeated_refresh_has_ends_with_the_next_refresh(sto
     store.refresh("recent")
     score(store, "b", "derived")
     load(store, 10, {1: 11, 2: 21}, replace=bad)
-    store.refresh_outdated()
     assert corrected(store, bad, "recent__top") == [("a1", 11), ("a2", 21), ("b1", None), ("b2", None)]
 
 

@@ -153,7 +153,6 @@ def test_a_cluster_releases_fills_repairs_and_erases_through_a_follower(tmp_path
                 store.refresh(view, at=now)
             cluster.expect("totals", "twice__total", [40, 60, 18_010])
             store.withdraw(f"load:l{load}", yes=True)
-            assert [one.view.split("@")[0] for one in store.refresh_outdated()] == ["sums", "twice"]
             cluster.expect("totals", "twice__total", [40, 60, 10])
 
             store.training_set([{"id": card, "event_timestamp": now} for card in CARDS], "s", name="d")

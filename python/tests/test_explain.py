@@ -204,12 +204,12 @@ def test_a_lookup_of_the_past_that_also_fits_the_served_values_is_undecided(worl
 
 
 def test_recall_lists_the_predictions_whose_explanations_name_the_load(world):
-    # The refresh decides for all keys, also for those without a row.
+    # The refresh decides for all keys, also for those without a row. The withdrawal has replaced it.
     own = {
         "p2": ["people__income", "peers__ratio", "home__stars"],
         "p3": ["people__income", "peers__ratio", "home__stars"],
     }
-    assert recalled(world, "wrong") == {f"{kind}{one}": ["peers__ratio"] for kind in "pq" for one in range(1, 6)} | own
+    assert recalled(world, "wrong") == {f"p{one}": ["peers__ratio"] for one in range(1, 6)} | own
     ids = ["past", *(f"{kind}{one}" for kind in "pq" for one in range(1, 6))]
     explained = {one: world.store.explain(one).features for one in ids}
     for name in ("a", "stale", "shop8", "ancient", "lagged", "replaced", "deleted"):

@@ -921,13 +921,8 @@ def test_other_projects_are_not_named_and_not_cleared_also_after_a_restart(tmp_p
 
         assert not any("withdrawn" in page for page in console())
         ours.store.withdraw(load, yes=True)
-        looked_up, rows = console()
-        assert "total@v1 answers with load:ours/l2, which was made from withdrawn load:ours/l1" in looked_up
-        assert "from withdrawn rows" in rows
-        assert secret.mark("model:s") == "made from withdrawn load:ours/l1"
-        assert "total@v1 answers with load:ours/l2" in ours.page("")
-        ours.store.refresh_outdated()
-        assert "total@v1 answers with" not in ours.page("")
+        assert not any("answers with" in page for page in (*console(), ours.page("")))
+        assert secret.mark("model:s") == "made from withdrawn load:ours/l1, load:ours/l2"
         left = ours.program.json("erase", "--entity", "card=1", "--order", "4711", "--yes")["left"]
         assert any("view secret/copy@v1" in one for one in left)
     with serving(tmp_path, LINEATE_PROTECT_RECORDS="false") as server:

@@ -76,8 +76,6 @@ def test_a_served_set_is_marked_only_if_a_label_could_see_the_rows(server, write
     before = datetime.now(UTC)
     project.program.json("withdraw", *wrong, "--yes")
     withdrawn = datetime.now(UTC)
-    project.program.json("refresh", "--outdated")
-    repaired = datetime.now(UTC)
 
     def trained(service: str, *times: datetime, snapshot: datetime | None = None) -> tuple[list[int], bool]:
         labels = [{"id": 1, "at": time} for time in times]
@@ -87,8 +85,8 @@ def test_a_served_set_is_marked_only_if_a_label_could_see_the_rows(server, write
 
     assert trained("direct", before, withdrawn) == ([50, 1], True)
     assert trained("direct", withdrawn, snapshot=before) == ([50], True)
-    assert trained("twice", withdrawn) == ([100], True)
-    assert [trained("direct", withdrawn), trained("twice", repaired)] == [([1], False), ([2], False)]
+    assert trained("twice", before) == ([100], True)
+    assert [trained("direct", withdrawn), trained("twice", withdrawn)] == [([1], False), ([2], False)]
 
 
 @pytest.mark.long

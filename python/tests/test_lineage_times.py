@@ -1,4 +1,6 @@
-"""A refresh depends on the loads that it could read, and `refresh --outdated` agrees."""
+"""A refresh depends on the loads that it could read, and withdrawals and `refresh --outdated` agree."""
+
+from datetime import datetime
 
 import lineate
 import pytest
@@ -21,6 +23,12 @@ def daily(store: lineate.Store, name: str, sql: str, **options: str) -> list[str
 
 def repeated(store: lineate.Store, name: str) -> list[int]:
     return [(one.at - day(0)).days for one in store.refresh_outdated(name)]
+
+
+def refreshed_after(store: lineate.Store, name: str, time: datetime) -> list[int]:
+    """The days for which a view has got rows since a time."""
+    rows = store.sql(f"SELECT event_time, __commit_time FROM {name}_top__history").to_arrow().to_pylist()
+    return sorted({(row["event_time"] - day(0)).days for row in rows if row["__commit_time"] > time})
 
 
 def test_a_late_row_repeats_only_the_refreshes_that_read_its_time(shared):
@@ -46,9 +54,9 @@ def test_a_late_row_repeats_only_the_refreshes_that_read_its_time(shared):
 )
 def test_a_withdrawal_reaches_the_refreshes_that_are_then_replaced(shared, name, sql, options, days):
     wrong = daily(shared, name, sql, **options)[1]
-    assert len(shared.withdraw(wrong, yes=True).computed) == len(days)
-    assert repeated(shared, name) == days
-    assert shared.withdraw(wrong, plan=True).computed == {}
+    assert len(shared.withdraw(wrong, plan=True).computed) == len(days)
+    done = shared.withdraw(wrong, yes=True)
+    assert (refreshed_after(shared, name, done.at), done.computed, repeated(shared, name)) == (days, {}, [])
 
 
 @pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -56,15 +64,13 @@ def test_a_replacement_repairs_earlier_labels_at_the_times_to_which_it_moves_row
     first = daily(shared, "redated", RECENT)[0]
     shared.apply(lineate.Service("redated", [derived("redated_top", RECENT.format("redated"))]), quiet=True)
     shared.ingest("redated", [paid(1, 3.7, 50)], replace=first, yes=True)
-    shared.refresh_outdated("redated")
     made = shared.training_set([{"card_id": 1, "event_timestamp": day(4)}], "redated", mode="known")
     assert made.to_arrow()["redated_top__top"].to_pylist() == [50]
 
 
+@pytest.mark.filterwarnings("ignore::lineate.DataWarning")
 def test_a_replacement_is_an_input_wherever_it_has_taken_rows_away(shared):
     first = daily(shared, "moved", RECENT)[0]
-    with pytest.warns(lineate.DataWarning, match="derived views keep"):
-        shared.ingest("moved", [paid(1, -100, 1)], replace=first, yes=True)
-    replacement = last_load(shared)
-    assert repeated(shared, "moved") == [1, 2]
+    replacement = shared.ingest("moved", [paid(1, -100, 1)], replace=first, yes=True)
+    assert repeated(shared, "moved") == []
     assert len(shared.withdraw(replacement, plan=True).computed) == 2

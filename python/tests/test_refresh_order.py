@@ -12,7 +12,7 @@ import mixed_before
 import pytest
 import refreshed_before
 from program import Lineate, binary, environment, serving
-from test_derived_views import CARD, SPENT, day, derived, eventually, on_command_line, paid, payments
+from test_derived_views import CARD, SPENT, day, derived, eventually, on_command_line, paid, payments, rows_at
 
 CARDS = list(range(12))
 
@@ -46,6 +46,8 @@ def test_each_answer_is_the_result_of_the_refresh_that_counts(shared, tmp_path, 
     shared.apply(payments(f"of_{name}"), view, lineate.Service(name, [view]), quiet=True)
     refreshes: list[Refresh] = []
     served: dict[datetime, list] = {}
+    # The times for which the view was refreshed without `--at`.
+    presents: list[datetime] = []
 
     def expected(at: datetime, mode: str) -> list:
         visible = [one for one in refreshes if (one.at if mode == "event" else one.known) <= at]
@@ -59,7 +61,10 @@ def test_each_answer_is_the_result_of_the_refresh_that_counts(shared, tmp_path, 
             shared.push(f"of_{name}", [paid(card, 0, result[card] or 0) for card in CARDS], past="restate")
             at = seeded.choice([None, *map(day, range(1, 5)), *list(served)[-1:], *(one.at for one in refreshes[-2:])])
             [done] = program.json("refresh", name, *(["--at", at.isoformat(), "--again"] if at else []))["refreshes"]
-            known = at if at and all(one.at != at for one in refreshes) else now()
+            if at is None:
+                presents.append(datetime.fromisoformat(done["at"]))
+            is_backfill = at and all(at < present for present in presents) and all(one.at != at for one in refreshes)
+            known = at if is_backfill else now()
             refreshes.append(Refresh(datetime.fromisoformat(done["at"]), known, done["record"], result))
         served[now()] = expected(now(), "known")
         assert values(shared, name, CARDS) == expected(now(), "known"), step
@@ -245,10 +250,7 @@ def test_a_refresh_that_would_lack_removed_rows_is_refused(shared, tmp_path):
     program.run("refresh", "aged", "--outdated")
     assert shared.sql(total).to_arrow()["spent"].to_pylist() == [47]
     withdrawn = program.run("withdraw", wrong, "--yes")
-    assert "retention" not in withdrawn.stdout + withdrawn.stderr
-    assert "/last10@v1 --at" in withdrawn.stdout and "/last40@v1 --at" not in withdrawn.stdout
-    [advice] = re.findall(r"lineate (refresh \S+/last40 --outdated)", withdrawn.stdout)
-    program.run(*advice.split())
+    assert "retention" in withdrawn.stdout + withdrawn.stderr
     assert shared.sql(total).to_arrow()["spent"].to_pylist() == [115]
 
 
@@ -329,7 +331,7 @@ def chain(store, name: str, sql: str = "2 * spent") -> None:
     store.apply(payments(name), sums, twice, lineate.Service(name, [twice]), quiet=True)
 
 
-def test_the_printed_command_replaces_what_withdrawn_rows_have_reached(shared, tmp_path):
+def test_a_withdrawal_replaces_the_refreshes_that_its_rows_have_reached(shared, tmp_path):
     program = on_command_line(shared, tmp_path)
     chain(shared, "undone")
     shared.ingest("undone", [paid(1, 1, 10), paid(1, 3, 5)])
@@ -339,11 +341,8 @@ def test_the_printed_command_replaces_what_withdrawn_rows_have_reached(shared, t
     present, _ = shared.refresh("undone_twice")
     shared.training_set([{"card_id": 1, "event_timestamp": day(2)}], "undone")
     before = now()
-    [command] = re.findall(
-        "`lineate (refresh --outdated.*?)`", program.run("withdraw", wrong, "--yes").stdout, re.DOTALL
-    )
-    done = program.json(*command.split())["refreshes"]
-    assert [one["view"] for one in done if "undone" in one["view"]] == ["undone_sums@v1"] * 2 + ["undone_twice@v1"] * 2
+    report = program.json("withdraw", wrong, "--yes")
+    assert [one["code"] for one in report["notices"]] == ["computed_again"] * 2 and not report["computed"]
     assert values(shared, "undone", [1, 2]) == [30, None]
     # A replacement is known from the same time as its original: the second one from its commit.
     found = [values(shared, "undone", [1, 2], at=at, mode="known") for at in (day(2), present.at, before)]
@@ -401,8 +400,7 @@ def test_a_failing_query_of_an_earlier_version_keeps_no_other_view_outdated(shar
     assert shared.refresh_outdated("mended") == []
 
 
-def test_the_command_for_one_load_repeats_a_repetition(shared, tmp_path):
-    program = on_command_line(shared, tmp_path)
+def test_a_withdrawal_replaces_a_repetition_and_not_the_refresh_before_it(shared):
     chain(shared, "single")
     shared.push("single", [paid(1, 1, 10)])
     shared.refresh("single_twice", at=day(5))
@@ -410,13 +408,53 @@ def test_the_command_for_one_load_repeats_a_repetition(shared, tmp_path):
     shared.ingest("single", [paid(1, 3, 9000)])
     wrong = last_load(shared)
     shared.refresh("single_twice", at=day(5), again=True)
-    withdrawal = shared.withdraw(wrong, yes=True)
-    assert "refresh_outdated" in str(withdrawal)
-    for command in withdrawal.computed.values():
-        withdraw, refresh = command.split(" && ")
-        program.json(*withdraw.split()[1:], "--yes")
-        program.json(*refresh.split()[1:])
-    assert values(shared, "single") == [30]
+    assert list(shared.withdraw(wrong, plan=True).computed.values()) == ["", ""]
+    assert shared.withdraw(wrong, yes=True).computed == {}
+    assert (values(shared, "single"), values(shared, "single", at=day(6), mode="known")) == ([30], [20])
+
+
+def test_a_refresh_that_fails_after_a_withdrawal_is_replaced_by_a_second_call(opened):
+    chain(opened, "broken", "300 / spent")
+    opened.ingest("broken", [paid(1, 1, 0)])
+    wrong = opened.ingest("broken", [paid(1, 2, 7)])
+    opened.refresh("broken_twice", at=day(5))
+    with pytest.warns(lineate.DataWarning, match="broken_twice@v1 was not refreshed"):
+        assert len(opened.withdraw(wrong, yes=True).computed) == 1
+    assert rows_at(opened, "broken_sums", day(6)) == [(1, 0)]
+
+    opened.ingest("broken", [paid(1, 3, 30)])
+    with pytest.warns(lineate.DataWarning, match="was not refreshed"):
+        opened.withdraw(wrong, yes=True)
+    opened.refresh("broken_sums", at=day(5), again=True)
+    assert opened.withdraw(wrong, yes=True).computed == {}
+    assert values(opened, "broken") == [10]
+
+
+def test_a_live_refresh_has_the_rows_that_came_after_its_time_and_counts_from_its_commit(shared):
+    def pay(amount: int, at: datetime):
+        return shared.ingest("night", [{"card_id": 1, "paid_at": at, "amount": amount}])
+
+    events = lineate.View("night", CARD, {"amount": "int64"}, event_time="paid_at", counts_from="arrival")
+    sums = derived("night_sums", SPENT.format("night"))
+    shared.apply(events, sums, lineate.Service("night", [sums]), quiet=True)
+    pay(1, now())
+    shared.refresh("night_sums")
+    evening = [now() for _ in range(3)]
+    midnight = shared.get("night", {"card_id": 1}).as_of
+    pay(10, evening[0])
+    wrong = pay(9000, evening[1])
+    pay(500, now())
+    before = now()
+    shared.refresh("night_sums", at=midnight)
+    after = now()
+    assert [values(shared, "night", at=at, mode="known") for at in (before, after)] == [[1], [9011]]
+
+    # The replacement sees no more than its original did.
+    pay(100, evening[2])
+    shared.withdraw(wrong, yes=True)
+    assert [values(shared, "night", at=at, mode="known") for at in (before, after)] == [[1], [11]]
+    assert [one.at for one in shared.refresh_outdated("night")] == [midnight]
+    assert (values(shared, "night"), values(shared, "night", at=after, mode="known")) == ([111], [11])
 
 
 def test_rows_follow_a_service_through_derived_views_until_it_is_retired(shared):

@@ -54,8 +54,9 @@ def expected(rows, key, at):
     """The latest value and the sum, of rows in the order of their arrival."""
     own = [one for one in rows if one["id"] == key and one["event_timestamp"] <= at]
     latest = {one["event_timestamp"]: None if one["__deleted"] else one["x"] for one in own}
-    total = sum(x for time, x in latest.items() if x is not None and time < at)
-    return {"prices__x": latest[max(latest)] if latest else None, "stats__total_3650d": total}
+    remaining = {time: x for time, x in latest.items() if x is not None}
+    total = sum(x for time, x in remaining.items() if time < at)
+    return {"prices__x": remaining[max(remaining)] if remaining else None, "stats__total_3650d": total}
 
 
 def looked_up(store, **options):
@@ -215,14 +216,11 @@ def test_a_withdrawal_names_what_learned_from_it_and_marks_it(mistaken):
     planned = mistaken.json("withdraw", "load:l2", "--plan")
     assert planned["record"] is None and "use --yes" in mistaken.run("withdraw", "load:l2").stderr
     done = mistaken.json("withdraw", "load:l2", "--reason", "wrong sign", "--yes")
-    assert done | {"record": None, "commit_time": None} == planned
+    assert [one["command"] for one in planned["computed"]] == [""] and done["computed"] == []
+    assert done | {name: planned[name] for name in ("record", "commit_time", "computed", "notices")} == planned
     assert (done["rows"], done["services"], done["datasets"]) == (1, ["service:shop/s@v1"], ["dataset:shop/d@v2"])
     assert done["models"] == [{"model": "model:shop/m@v2", "aliases": ["production"]}]
     assert mistaken.json("withdraw", "load:l2", "--yes") == done | {"already_withdrawn": True}
-
-    [computed] = done["computed"]
-    for command in computed["command"].split(" && "):
-        mistaken.json(*command.split()[1:], *(["--yes"] if "withdraw" in command else []))
     assert stored(mistaken, "twin") == [10, 20]
 
     mistaken.json("dataset", "create", "d", "--service", "s", "--spine", "labels.ndjson")
@@ -299,16 +297,15 @@ def value(store, key, name="v"):
     return store.get(name, {"id": key}).to_arrow()[f"{name}__x"].to_pylist()[0]
 
 
-def test_a_file_of_values_is_not_loaded_and_its_copies_are_named(trial, shared, tmp_path):
+def test_a_file_of_values_is_not_loaded_and_its_copies_follow_a_replacement(trial, shared, tmp_path):
     program = Lineate(tmp_path, ["--addr", shared.address, "--project", trial._client.project])
     wrong = program.json("ingest", "v", write(program, "wrong.ndjson", plain(1, x=-1.0, y=0.0)))["load_id"]
     fixed = write(program, "fixed.ndjson", plain(1, x=1.0, y=1.0), plain(2, x=2.0, y=2.0))
-    filled = program.json("fill", "v", "--values", fixed)["load_id"]
+    program.json("fill", "v", "--values", fixed)
     report = program.json("ingest", "v", fixed, "--replace", f"load:l{wrong}", "--yes")
     assert [value(trial, key) for key in (1, 2)] == [1.0, 2.0]
-    [computed], [notice] = report["withdrawal"]["computed"], report["withdrawal"]["notices"]
-    assert computed["command"] == f"lineate withdraw load:{trial._client.project}/l{filled}"
-    assert "can still answer with the withdrawn values" in notice["message"]
+    assert report["withdrawal"]["computed"] == []
+    assert [notice["code"] for notice in report["withdrawal"]["notices"]] == ["computed_again"]
 
 
 def test_a_replacement_reaches_a_version_that_was_filled(trial, shared, tmp_path):
@@ -347,10 +344,7 @@ def test_a_withdrawn_refresh_is_computed_again_for_its_time(trial, shared, tmp_p
     trial.ingest("v", [plain(1, x=1.0, y=0.0)])
     wrong = program.json("ingest", "v", write(program, "wrong.ndjson", plain(1, x=-1.0, y=0.0)))["load_id"]
     program.json("refresh", "d", "--at", day(2).isoformat())
-    [command] = trial.withdraw(f"load:l{wrong}", yes=True).computed.values()
-    withdraw, refresh = command.split(" && ")
-    program.json(*withdraw.split()[1:], "--yes")
-    program.json(*refresh.split()[1:])
+    trial.withdraw(f"load:l{wrong}", yes=True)
     made = trial.training_set([{"id": 1, "event_timestamp": day(3)}], "d")
     assert made.to_arrow()["d__x"].to_pylist() == [1.0]
 

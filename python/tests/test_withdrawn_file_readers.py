@@ -51,9 +51,9 @@ def trained(store: lineate.Store, *times: datetime, mode: str | None = "known", 
     return made.to_arrow().columns[-1].to_pylist()
 
 
-def test_mode_known_refuses_only_the_times_in_between(store: lineate.Store, tmp_path: Path) -> None:
+def test_the_files_that_stay_count_from_their_first_load(store: lineate.Store, tmp_path: Path) -> None:
     before = now()
-    load = store.ingest("paid", [tmp_path / name for name in FILES])
+    load = store.ingest("paid", [tmp_path / name for name in FILES], counts_from="arrival")
     between = now()
     assert trained(store, between) == [10, 2000, 30]
     store.withdraw(load, file="bad.csv", yes=True)
@@ -63,28 +63,21 @@ def test_mode_known_refuses_only_the_times_in_between(store: lineate.Store, tmp_
     assert trained(store, between, mode="served") == [10, 2000, 30]
     Lineate(tmp_path, ["--addr", store.address]).json("dataset", "verify", "set@v1")
     for service in ("paid", "sums"):
-        for read in (
-            lambda name: trained(store, before, between, service=name),
-            lambda name: store.get(name, CARDS, at=between, mode="known"),
-            lambda name: store.get_batch(name, CARDS, at=between, mode="known").to_arrow(),
-            lambda name: store.preview(labels(between), service=name, time="at", mode="known").to_arrow(),
-        ):
-            with pytest.raises(lineate.InvalidError, match="use the default mode, or mode served"):
-                read(service)
+        assert trained(store, between, service=service)[0] == 10
     store.withdraw(load, file="a.csv", yes=True)
     assert trained(store, between) == [None, None, None]
 
 
-def test_a_replacement_counts_from_its_own_commit(store: lineate.Store, tmp_path: Path) -> None:
-    load = store.ingest("paid", [tmp_path / name for name in FILES])
+def test_a_replacement_counts_from_the_arrival_of_its_load(store: lineate.Store, tmp_path: Path) -> None:
+    load = store.ingest("paid", [tmp_path / name for name in FILES], counts_from="arrival")
     between = now()
     store.ingest("paid", tmp_path / "a.csv", replace=load, yes=True)
-    assert trained(store, between, now()) == [None, None, None, 10, None, None]
+    assert trained(store, between, now()) == [10, None, None] * 2
 
 
 def test_a_new_created_time_is_that_of_the_first_load(store: lineate.Store, tmp_path: Path) -> None:
     before = now()
-    load = store.ingest("paid", [tmp_path / name for name in FILES])
+    load = store.ingest("paid", [tmp_path / name for name in FILES], counts_from="arrival")
     between = now()
     store.withdraw(load, file="bad.csv", yes=True)
     store.withdraw(load, file="c.csv", yes=True)
@@ -128,14 +121,11 @@ def test_gates_pass_once_derived_views_are_computed_again(store: lineate.Store, 
     store.refresh("peaks")
     early = training_set("early")
     store.withdraw(load, file="bad.csv", yes=True)
-    outdated = training_set("outdated")
-    store.refresh_outdated()
     assert store.get("scoring", CARDS).to_dict()["peaks__n"] == [30, None, 30]
     clean, test_set = training_set("clean"), training_set("test")
     promote(clean)
     gate = "{model: risk@production, gate: {test: test@v1, label: bad, expect: [auc >= 0.9]}}"
     store.apply(f"project: bank\nmonitors: [{gate}]", quiet=True)
-    for dataset in (early, outdated):
-        with pytest.raises(lineate.GateError, match="made from withdrawn"):
-            promote(dataset)
+    with pytest.raises(lineate.GateError, match="made from withdrawn"):
+        promote(early)
     promote(clean)

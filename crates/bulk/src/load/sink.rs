@@ -11,7 +11,10 @@ use arrow::{
 };
 use lineate_replica::{
     ErasedEntities, Replica, Result,
-    read::dating::{Dater, Edits, Sender, Sending},
+    read::{
+        LaterFeatures,
+        dating::{Dater, Edits, Sender, Sending},
+    },
     rules::{Breaches, Rules},
     timing::timed_rows,
 };
@@ -39,6 +42,7 @@ pub struct LoadSink<'a> {
 pub struct RowPreparer<'a> {
     view: &'a ViewDefinition,
     schema: &'a ViewSchema,
+    later: Option<&'a LaterFeatures>,
     erased: Option<&'a ErasedEntities>,
     rules: RuleCheck<'a>,
     /// Which rows of files the rules have stopped so far.
@@ -125,6 +129,7 @@ impl<'a> RowPreparer<'a> {
         replica: &'a Replica,
         view: &'a ViewDefinition,
         schema: &'a ViewSchema,
+        later: Option<&'a LaterFeatures>,
         slicer: Slicer<'a>,
         erased: Option<&'a ErasedEntities>,
         policy: LoadPolicy<'a>,
@@ -151,6 +156,7 @@ impl<'a> RowPreparer<'a> {
         Ok(Self {
             view,
             schema,
+            later,
             erased,
             rules,
             stopped: BooleanBufferBuilder::new(0),
@@ -190,7 +196,11 @@ impl<'a> RowPreparer<'a> {
         counts.untimed = created_times.map_or(0, |times| times.null_count() as u64);
         counts.held = held.as_ref().map_or(0, |held| held.num_rows() as u64);
         counts.breaches = breaches;
-        let batch = PreparedBatch { slices: self.slicer.slice(&kept)?, held: held.clone(), counts };
+        let stored = match self.later {
+            Some(later) => later.complete(&kept)?.0,
+            None => kept.clone(),
+        };
+        let batch = PreparedBatch { slices: self.slicer.slice(&stored)?, held: held.clone(), counts };
         Ok((batch, BatchOutcome { judged, kept, held }))
     }
 

@@ -267,7 +267,7 @@ async fn column_origins(
         };
         // All rows of a derived view look new, so follow the column to its inputs.
         let read = inputs(&node.meta().read(), &holder);
-        let derivation = Derivation::revised(read, node.time().now(), holder.revision);
+        let derivation = Derivation::revised(read, ReadTime::at(node.time().now()), holder.revision);
         let planned =
             engine.plan(Query::of_derived_view(&holder.project, &derived.sql, derivation.clone())).await?;
         let Ok(place) = planned.columns.index_of(&name) else { return Ok(None) };

@@ -85,12 +85,24 @@ fn add_late_rows(
     cancellation: &Cancellation,
     late: &mut BTreeSet<LoadId>,
 ) -> Result<()> {
-    let first_read = refreshes.iter().map(|refresh| refresh.up_to).min();
+    // A replacement has read its inputs later than its original did, but has not seen the rows that count from a commit in between.
+    let clock = replica.commands.clock_corrections();
+    let as_first_made = |refresh: &StoredRefresh| {
+        let is_live = refresh.times.known > refresh.times.at;
+        let up_to = if is_live {
+            refresh.up_to.min(clock.commit_time_at(refresh.times.known))
+        } else {
+            refresh.up_to
+        };
+        StoredRefresh { up_to, ..*refresh }
+    };
+    let originals: Vec<StoredRefresh> = refreshes.iter().map(as_first_made).collect();
+
+    let first_read = originals.iter().map(|refresh| refresh.up_to).min();
     let Some((first_read, last)) = first_read.zip(refreshes.last()) else { return Ok(()) };
     let all_times = WantedRows::EVERYTHING.event_times;
-    let mut search = LateRowSearch::new(refreshes, |load| {
-        replica.meta().scanned_times(load, input.history).unwrap_or(all_times)
-    });
+    let scanned_by = |load: LoadId| replica.meta().scanned_times(load, input.history).unwrap_or(all_times);
+    let mut search = LateRowSearch::new(refreshes, scanned_by);
     if input.derived().is_some() {
         for refresh in Timeline::read(replica, snapshot, input, cancellation)?.refreshes {
             search.add(refresh.commit_time, refresh.times.at, refresh.times.at, late);
@@ -102,12 +114,13 @@ fn add_late_rows(
         default_mode: input.default_mode(),
         snapshot: snapshot.at(),
         ttl: None,
-        corrections: replica.commands.clock_corrections(),
+        corrections: clock,
         withdrawals: snapshot.withdrawn(input),
         late_changes: Default::default(),
     };
     let commits = TimeRange { min: first_read, max: snapshot.at() };
     let (live_from, now) = (live_from(replica, view), visibility.corrections.time_of(snapshot.at()));
+    let mut search_of_arrivals = LateRowSearch::new(&originals, scanned_by);
     let known_copies = copies_of_read_rows(&replica.meta(), view, input);
     visit_ranks(replica, snapshot, input, (commits, last.times.at), cancellation, |rank| {
         if known_copies.contains(&rank.commit_time) {
@@ -116,6 +129,8 @@ fn add_late_rows(
         // If a live refresh is repeated, it sees each row that has happened by its time, and is known now.
         let known = visibility.visible_at(rank);
         let first_live = live_from.filter(|_| known <= now).map(|from| from.max(rank.event_time));
+        let is_known_from_commit = rank.created_time.is_none() && visibility.uses_created_time();
+        let search = if is_known_from_commit { &mut search_of_arrivals } else { &mut search };
         search.add(rank.commit_time, rank.event_time, first_live.map_or(known, |at| at.min(known)), late);
     })
 }

@@ -82,9 +82,7 @@ impl<'a> RemovedInputRows<'a> {
         let scan = derivation.scanned_times().remove(&self.input.history)?;
         if original.is_some_and(|refresh| self.were_read_by(refresh, scan)) {
             return Some(phrase!(
-                "the stored refresh had these rows, and stays; if it is wrong, withdraw it, or run {refresh} after \
-                 withdrawing its wrong input";
-                refresh = Action::refresh_outdated()
+                "the stored refresh had these rows, and stays; if it is wrong, withdraw it or its wrong input"
             ));
         }
         // A query without a lower bound asks for the rows that are kept.

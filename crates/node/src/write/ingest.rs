@@ -484,7 +484,7 @@ impl Loading<'_> {
         }
         files.extend(compared.iter().map(ComparedFile::staged));
         let restates = matches!(self.route, LoadRoute::Request { past: Some(Past::Restate), .. });
-        StagedLoad { rows: sorted, kind, files, again, run: self.run, restates }
+        StagedLoad { rows: sorted, kind, files, again, run: self.run, restates, backfill: None }
     }
 
     /// Writes the rows of all files to segments of the view, of its copies and of its held rows. Also returns the times that the rows

@@ -6,6 +6,7 @@ mod dating;
 mod edited_rows;
 mod first_rows;
 mod greatest_ids;
+mod later_features;
 mod moved_ids;
 
 use std::{sync::Arc, time::Duration};
@@ -49,7 +50,6 @@ pub use self::first_rows::LATER_ROW;
 use self::{dating::DatedPush, edited_rows::EditedRows, first_rows::Claim};
 use super::{
     FairQueue,
-    backfills::notice_of_push,
     earlier_version::{EarlierVersion, Receiver, calendar_of},
     moves::{WriteTurns, complete_push},
     past::check_push,
@@ -308,14 +308,7 @@ impl Pusher {
                 notices,
             })
         };
-        let prepared: Result<Push> =
-            if is_small { prepare() } else { spawn_computation(bytes, prepare).await? };
-        let mut push = prepared?;
-        if let Some((view, rows)) = self.view().zip(push.rows()) {
-            let of_backfills = notice_of_push(&self.replica, view, rows);
-            push.notices.extend(of_backfills);
-        }
-        Ok(push)
+        if is_small { prepare() } else { spawn_computation(bytes, prepare).await? }
     }
 
     /// Encodes the step of a source, with the canonical rows for each version, and those for the view with its rejected messages. Returns
@@ -483,6 +476,10 @@ impl Pusher {
         }
         let _before_copies =
             complete_push(&self.replica, &self.principal, &mut command, &mut write, &mut turns).await?;
+        if let Some(later) = self.later_features(&write).filter(|_| step.is_none()) {
+            // Boxed, so that the futures of other pushes stay small.
+            Box::pin(later_features::keep_values(later, &mut command, &mut write)).await?;
+        }
         let _committing = self.commit_lock.read().await;
         turns.check(&self.replica)?;
         self.check_version_in_use(step.is_some())?;

@@ -350,22 +350,6 @@ fn groups_are_checked_and_need_level_17() {
 }
 
 #[test]
-fn service_that_reads_the_latest_event_is_warned_of_deletions() {
-    let services = json!([{"name": "latest", "features": ["payments.amount"]}]);
-    let warnings = warnings_of(&Catalog::default(), file(json!([payments()]), services));
-    assert!(warnings.contains("`absent`") && warnings.contains("`last_k`"), "{warnings}");
-}
-
-#[test]
-fn later_versions_of_a_service_are_not_warned_of_deletions_again() {
-    let with = |feature: Value| file(json!([payments()]), json!([{"name": "latest", "features": [feature]}]));
-    let mut host = upgraded();
-    assert_eq!(define(&mut host, with(json!("payments.amount"))), Reply::Done);
-    let warnings = warnings_of(host.store.meta.catalog(), with(json!({"view": "payments", "as": "last"})));
-    assert!(!warnings.contains("`absent`"), "{warnings}");
-}
-
-#[test]
 fn store_refuses_events_until_all_nodes_know_them() {
     let refused = refusal(define(&mut Host::default(), file(json!([payments()]), json!([]))));
     assert!(refused.to_string().contains("upgrade all nodes first"), "{refused}");

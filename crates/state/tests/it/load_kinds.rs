@@ -2,7 +2,9 @@
 
 use lineate_state::{
     LoadId, codec,
-    command::{Command, FilledFrom, Load, LoadKind, Reply, Withdraw, WithdrawalKind, WithdrawnRows},
+    command::{
+        Backfill, Command, FilledFrom, Load, LoadKind, Reply, Withdraw, WithdrawalKind, WithdrawnRows,
+    },
     level::{Level, RaiseLevel},
 };
 use lineate_types::{TimestampUs, ViewId};
@@ -95,6 +97,48 @@ fn a_stated_kind_must_fit_its_command() {
     ] {
         assert!(refusal(host.apply(Command::Load(wrong))).to_string().contains("does not fit its kind"));
     }
+}
+
+#[test]
+fn a_backfill_is_outdated_by_a_withdrawal_until_it_is_repeated() {
+    let mut host = holding(Level::V0_20);
+    let backfill = |host: &Host, load: Load, repeats: Option<LoadId>| {
+        let meta = &host.store.meta;
+        let commits = meta.loads().map(|(_, load)| load.commit_time);
+        let up_to =
+            commits.chain(meta.withdrawals().iter().map(|one| one.at)).max().expect("there are loads");
+        let kind = Some(LoadKind::Values(FilledFrom { view: ViewId(1), up_to }));
+        Command::Load(Load { kind, backfill: Some(Backfill { columns: Vec::new(), repeats }), ..load })
+    };
+    // Whether a load is outdated, and whether it waits for its repetition, after a restart.
+    let work_left = |host: &Host, id: LoadId| {
+        let store = host.restored();
+        (
+            store.meta.is_outdated_copy(store.meta.load(id).expect("it is loaded")),
+            store.meta.awaits_repetition(id),
+        )
+    };
+    let first = LoadId(3);
+    let command = backfill(&host, of_file(1, 3), None);
+    assert!(matches!(host.apply(command), Reply::Loaded { load, .. } if load == first));
+    assert_eq!(work_left(&host, first), (false, false));
+
+    host.apply(withdraw(Some(WithdrawalKind::Whole)));
+    assert_eq!(work_left(&host, first), (true, false));
+
+    let (rows, kind) = (WithdrawnRows::Load(first), Some(WithdrawalKind::Outdated));
+    host.apply(Command::Withdraw(Withdraw {
+        rows,
+        note: hash(71),
+        replacement: None,
+        further_loads: None,
+        kind,
+    }));
+    assert_eq!(work_left(&host, first), (false, true));
+
+    let command = backfill(&host, without_files(1), Some(first));
+    assert!(matches!(host.apply(command), Reply::Loaded { .. }));
+    assert_eq!([work_left(&host, first), work_left(&host, LoadId(4))], [(false, false); 2]);
 }
 
 #[test]

@@ -6,11 +6,11 @@ use lineate_replica::Cancellation;
 use lineate_state::{
     LoadId,
     catalog::watches::holds_rows_of,
-    command::{Command, Reply},
+    command::{Command, Reply, WithdrawalKind},
 };
 use lineate_types::{
     Action, CountsFrom, Fingerprint, Hash, Name, Notice, NoticeCode, Past, Principal, Problem, Requester,
-    SessionId, VersionedName, ViewDefinition, phrase,
+    SessionId, VersionedName, ViewDefinition, Withdrawals, phrase,
 };
 
 use crate::{
@@ -281,7 +281,7 @@ impl<'a> WritesHandle<'a> {
     /// # Errors
     /// They do not exist or are withdrawn already.
     pub async fn withdraw(self, principal: &Principal, request: &WithdrawRequest) -> Result<Hash> {
-        write::withdraw(&self.node.inner.replica, principal, request).await
+        write::withdraw(&self.node.inner.replica, principal, request, WithdrawalKind::Whole).await
     }
 
     /// Withdraws one file of a load, or only checks that it can. The rows of the other files become a new load.
@@ -333,7 +333,7 @@ impl<'a> WritesHandle<'a> {
             let (node, to, progress) = (self.node.clone(), to.clone(), progress.clone());
             let copying = |stop: Cancellation| async move {
                 loop {
-                    let origins = write::event_origins(&node.meta().read(), &to);
+                    let origins = write::event_origins(&node.meta().read(), &to, &Withdrawals::default());
                     let others = origins.into_keys().filter(|history| *history != from.history);
                     let histories: Vec<_> = others.chain([from.history]).chain(held).collect();
                     let snapshot = node.reads().snapshot(None, &histories).await?;

@@ -41,7 +41,7 @@ pub(super) async fn repeat_after(
     notices
 }
 
-/// Does that for the withdrawals whose requests may have ended early, and for those that sources have made, if this node leads.
+/// Does that for the withdrawals whose requests may have ended early, if this node leads.
 pub(crate) async fn follow_withdrawals(app: &App) {
     let Some(first) = app.refreshes().unfollowed_withdrawal(Instant::now()).filter(|_| app.leads()) else {
         return;
@@ -49,11 +49,14 @@ pub(crate) async fn follow_withdrawals(app: &App) {
     let (projects, count) = {
         let meta = app.node().meta().read();
         let unfollowed = meta.withdrawals().get(first..).unwrap_or_default();
-        // Earlier releases have told their callers that the results stay. And what is made again has been followed by the same pass.
-        let is_followed = |one: &&Withdrawal| one.kind.is_some_and(|kind| kind != WithdrawalKind::Outdated);
+        // Earlier releases have told their callers that the results stay, and a replay takes nothing back. What is made again is followed
+        // by the same pass.
+        let is_followed =
+            |one: &&Withdrawal| matches!(one.kind, Some(WithdrawalKind::Whole | WithdrawalKind::File));
         (projects_of(&meta, unfollowed.iter().filter(is_followed)), meta.withdrawals().len())
     };
-    let (principal, progress): (Principal, OnProgress) = (system(), Arc::new(|_| {}));
+    let principal = system();
+    let progress: OnProgress = Arc::new(|_| {});
     let mut is_done = true;
     for project in projects {
         let left = repeat_in(app, &principal, &project, &progress).await;

@@ -1,4 +1,4 @@
-//! Puts the refreshes of `refresh --outdated` in the places of those that they have replaced.
+//! Puts the refreshes that were computed again after a withdrawal in the places of those that they have replaced.
 //!
 //! A new refresh reads its inputs as they are today. It shows what the old one should have been only if it has read nothing newer, apart from
 //! the replacements of rows that the old one could read.
@@ -23,6 +23,8 @@ struct RepeatedRefresh {
     /// The commit time of the old refresh.
     place: TimestampUs,
     old: RefreshPosition,
+    /// The old refresh has seen no row that became known after this time.
+    known_by: TimestampUs,
     /// The old refresh, and the repetitions that are withdrawn, too.
     withdrawn: BTreeSet<LoadId>,
     new: RefreshPosition,
@@ -144,7 +146,7 @@ impl Input<'_> {
         let is_known = |commit: TimestampUs| {
             self.view.default_mode() != MatchMode::Known
                 || self.view.derived().is_some()
-                || rank.created_time.unwrap_or_else(|| self.clock.time_of(commit)) <= at
+                || rank.created_time.unwrap_or_else(|| self.clock.time_of(commit)) <= refresh.known_by
         };
         let place = self.amendment.and_then(|amendment| amendment.place_of(commit));
         let would_count = place.is_some_and(|place| place <= refresh.old.up_to && is_known(place));
@@ -178,9 +180,18 @@ fn repeated_refreshes(
             (new_id, new_load) = meta.load_committed_at(history, at)?;
         }
         let new = result_of(new_id).filter(|new| new.at == old.at)?;
+        // Unless it is a backfill, a refresh can also see the rows that arrived after its time.
+        let is_backfill =
+            meta.refresh_change(id) == Some((old, RefreshChange::Result { created: Some(old.at) }));
+        let made_by = meta.catalog().view_by_id(load.view);
+        let follows_arrivals =
+            !is_backfill && made_by.is_some_and(|view| view.revision.refreshes_from_arrival());
+        let known_by =
+            if follows_arrivals { meta.clock_corrections().time_of(old.up_to).max(old.at) } else { old.at };
         (reached.verdict(new_load.commit_time) == Verdict::NotAffected).then(|| RepeatedRefresh {
             place,
             old,
+            known_by,
             withdrawn,
             new,
             new_id,
