@@ -24,7 +24,7 @@ def define(store, name: str, summed: list[str], **options) -> None:
     sums = {column: lineate.Sum(column, over="all") for column in summed}
     entities = [USER, SHOP] if "identity" in options else []
     windows = [lineate.Aggregates(f"{name}_{entity.name}", entity, view, sums) for entity in entities]
-    store.apply(lineate.Service(f"of_{name}", [view, *windows]), yes=True, quiet=True)
+    store.apply(lineate.Service(f"of_{name}", [view, *windows]), yes=True, quiet=True, empty=True)
 
 
 def event(n: int | None, **columns) -> dict:
@@ -126,7 +126,7 @@ def test_a_longer_delay_does_not_undo_a_correction(store):
 def test_events_that_could_count_twice_are_not_filled(store):
     def apply(delay, identity):
         view = lineate.View("twice", USER, {"n": "int64"}, event_time="ts", created_time=delay, identity=identity)
-        return str(store.apply(view, yes=True, quiet=True))
+        return str(store.apply(view, yes=True, quiet=True, empty=True))
 
     row = {"id": 1, "ts": TIME, "n": 1}
     apply("ts + 1m", "row")

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use lineate_ledger::{Record, record};
+use lineate_ledger::{
+    Record,
+    record::{self, Kind},
+};
 use lineate_storage::kv::KvBatch;
 use lineate_types::{Hash, HistoryId, Name, TimestampUs, ViewId};
 use minicbor::{Decode, Encode};
@@ -227,11 +230,12 @@ impl Meta {
         }
         let sources: Vec<Record> =
             load.sources.iter().map(|source| self.source_record(&project, source)).collect::<Result<_>>()?;
+        let repeated_files = self.files_of_repeated(load.backfill.as_ref())?;
         let run = load.run.map(|run| self.last_of_run(&run)).transpose()?;
         let record = Record::Load(record::Load {
             project,
             view: view_record,
-            sources: sources.iter().map(Record::id).chain(inputs.listed).collect(),
+            sources: sources.iter().map(Record::id).chain(repeated_files).chain(inputs.listed).collect(),
             load_id: id.0,
             rows,
             tombstones: load.segments.iter().map(|segment| segment.tombstones).sum(),
@@ -279,6 +283,19 @@ impl Meta {
         batch.put(layout::load(id), codec::encode(&state));
         self.insert_load(id, state);
         Ok(loaded)
+    }
+
+    /// Returns the records of the files from which a repeated backfill has its values. Without them, no trace or recall would lead from
+    /// these files to later training sets. The withdrawn backfill is no input, since it would pass on the rows that were taken back.
+    fn files_of_repeated(&self, backfill: Option<&Backfill>) -> Result<Vec<Hash>> {
+        let Some(repeated) = backfill.and_then(|backfill| self.load(backfill.repeats?)) else {
+            return Ok(Vec::new());
+        };
+        let Some(Record::Load(recorded)) = self.ledger.record(&repeated.record)? else {
+            return Ok(Vec::new());
+        };
+        let is_file = |id: &Hash| self.ledger.entry(id).is_some_and(|entry| entry.kind == Kind::Source);
+        Ok(recorded.sources.into_iter().filter(is_file).collect())
     }
 
     /// Returns the loads and sealed runs that brought the rows with which a version is filled. They are of an earlier version, or of another
