@@ -44,6 +44,24 @@ def test_history_counts_from_its_own_time_and_a_late_push_from_its_arrival(live)
     assert [label(live, customer) for customer in (1, 3, 4)] == [1, None, 4]
 
 
+def test_show_and_the_console_say_since_when_a_view_is_live(tmp_path):
+    with serving(tmp_path) as server, lineate.connect(server.address) as store:
+
+        def shown() -> tuple[str | None, bool, bool]:
+            with urllib.request.urlopen(f"http://{server.address}/node?name=view:scores") as page:
+                in_console = "Live since" in page.read().decode()
+            in_text = "live since" in server.client.run("show", "view:scores").stdout
+            return server.client.json("show", "view:scores")["live_since"], in_text, in_console
+
+        store.apply(SCORES, RISK, quiet=True)
+        store.ingest("scores", [row(1)])
+        assert shown() == (None, False, False)
+        pushed = server.client.json("push", "scores", stdin=json.dumps(row(2, days=0)))
+        assert shown() == (pushed["last_commit_time"], True, True)
+        store.apply(replace(SCORES, counts_from="own_time"), quiet=True)
+        assert shown() == (None, False, False)
+
+
 @pytest.mark.parametrize(("counts_from", "seen"), [("own_time", 3), ("arrival", None)])
 def test_a_late_load_must_say_from_when_it_counts(live, counts_from, seen):
     for past in (None, "keep", "restate"):

@@ -98,6 +98,12 @@ pub fn due_views(node: &Node) -> Vec<ViewDefinition> {
     meta.catalog().scheduled_views().into_iter().filter(is_due).cloned().collect()
 }
 
+/// The earliest time for which a refresh of a derived view counts from its commit. `None` if it has only had backfills, or if
+/// `counts_from` decides for all times.
+pub fn live_since(node: &Node, view: &ViewDefinition) -> Option<TimestampUs> {
+    timing::live_from(node.replica(), view).filter(|from| *from != TimestampUs::MIN)
+}
+
 /// Whether a refresh of a project was made from rows that are withdrawn, and can be replaced. This needs no query engine.
 ///
 /// # Errors

@@ -18,6 +18,7 @@ mod yaml_forms;
 use std::sync::Arc;
 
 use lineate_ledger::{graph::At, record::ColumnLink};
+use lineate_node::refresh;
 use lineate_proto::v1::{
     Annotations, CatalogListing, Column, DefaultProject, Definition, Entity, Service as ServiceMessage,
     SetDefaultProjectRequest, View, definition, service::Feature, view::ColumnSource,
@@ -27,7 +28,8 @@ use lineate_state::{
     meta::column_links,
 };
 use lineate_types::{
-    EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, VersionedName, ViewDefinition,
+    CountsFrom, EntityDefinition, KeyColumn, Name, NodeKind, NodeRef, ServiceDefinition, TimestampUs,
+    VersionedName, ViewDefinition,
 };
 
 use crate::{App, Error, Result, messages::parse};
@@ -197,6 +199,7 @@ impl<'a> Describer<'a> {
             fresh_us,
             past: view.created_time.as_ref().and(self.catalog.past_of(view)).map(|past| past.to_string()),
             unique_ids: self.catalog.has_unique_ids(view),
+            live_since_us: self.live_since(events.unwrap_or(view)).map(|since| since.0),
             accept: watches::accepted(&self.catalog, view),
             source: self.catalog.source(&view.project, &view.name).map(sources::message),
             project: view.project.to_string(),
@@ -240,6 +243,20 @@ impl<'a> Describer<'a> {
             refresh_error: self.app.refreshes().problem(self.app.node(), view),
             column_sources: self.column_sources(view),
         }
+    }
+
+    /// The time of day from which no row of a view counts before it has arrived.
+    fn live_since(&self, view: &ViewDefinition) -> Option<TimestampUs> {
+        let node = self.app.node();
+        if view.derived().is_some() {
+            return refresh::live_since(node, view);
+        }
+        // The state only knows what was written under the name of the view. Its revision and its setting overrule that.
+        if !view.can_be_live() || self.catalog.counts_from_of(view) == Some(CountsFrom::OwnTime) {
+            return None;
+        }
+        let commit_time = node.rows().read().liveness(view)?.live_since?;
+        Some(node.time().time_of(commit_time))
     }
 
     fn column_sources(&self, view: &ViewDefinition) -> Vec<ColumnSource> {

@@ -203,6 +203,7 @@ fn facts(subject: &Subject, view: &View, settings: &Settings, definition: &ViewD
         .add("Events from", events)
         .add("Event time", event_time)
         .add("Known at", settings.created_time.as_deref().map(Cell::code))
+        .add("Live since", time(view.live_since_us))
         .add("An event is", identity)
         .add("Rows are kept", settings.retention.as_deref().unwrap_or("for ever"))
         .add_all(settings.listed())

@@ -131,6 +131,7 @@ fn show_view(page: &mut Page, view: &View, described: &Described) {
         ("keys", columns(&view.keys)),
         ("event time", view.event_time.clone()),
         ("created time", view.created_time.clone().unwrap_or_default()),
+        ("live since", view.live_since_us.map(number::time).unwrap_or_default()),
         ("events", view.events.clone()),
         ("query", view.sql.iter().flat_map(|sql| sql.lines()).map(str::trim).collect::<Vec<_>>().join(" ")),
         ("time to live", described.settings.get("ttl").map_or_else(|| no_ttl.to_owned(), setting_text)),

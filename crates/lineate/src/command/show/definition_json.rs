@@ -46,6 +46,7 @@ fn view_document(view: &View, described: &Described) -> Value {
         "keys": column_documents(&view.keys),
         "event_time": view.event_time,
         "created_time": view.created_time,
+        "live_since": view.live_since_us.map(number::time),
         "removed_before": view.removed_before_us.map(number::time),
         "naive_times_are_utc": view.naive_times_are_utc,
         "default_mode": view.default_mode,
@@ -64,7 +65,7 @@ fn view_document(view: &View, described: &Described) -> Value {
     add_missing(&mut document, &Value::Object(described.settings.clone()));
     let unstated = json!({
         "ttl": null, "retention": null, "identity": null, "sql": null, "refresh": null, "fresh": null, "rules": [], "files": null,
-        "past": null, "unique_ids": false, "source": null,
+        "counts_from": null, "past": null, "unique_ids": false, "source": null,
     });
     add_missing(&mut document, &unstated);
     add_missing(&mut document["refresh"], &json!({"since": null}));
