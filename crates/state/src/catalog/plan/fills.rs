@@ -107,6 +107,9 @@ impl Planner<'_> {
             (true, true) => "copies its rows, and can change lookups",
             (true, false) => "copies its rows",
             (false, _) if harms.is_empty() => return,
+            (false, _) if old.computation.is_none() && old.history != new.history => {
+                "starts empty with these changes, so upgrade its present definition first"
+            }
             (false, _) => "can change lookups",
         };
         let why = harms.first().map(|harm| format!(", {}", harm.why)).unwrap_or_default();
