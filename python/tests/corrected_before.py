@@ -20,7 +20,7 @@ WITH_Y = loaded_before.WITH_SHOP.replace("int64}]}\nservices", "int64}, {name: y
 
 def define(store, name, columns=("amount",), created_time="ts + 1m", **options):
     view = ln.View(name, USER, dict.fromkeys(columns, "int64"), event_time="ts", created_time=created_time, **options)
-    store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), empty=True, yes=True, quiet=True)
+    store.apply(view, ln.Service(f"of_{name}", [f"{name}.amount"]), empty=True, upgrade=True, yes=True, quiet=True)
 
 
 def row(user, amount, **more):

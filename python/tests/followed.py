@@ -34,7 +34,7 @@ class Followed:
     def __exit__(self, *_):
         self.store.pause_source(self.name)
 
-    def define(self, features):
+    def define(self, features, empty=True):
         """Each feature has a type, or a dictionary of settings."""
         settings = {name: kind if isinstance(kind, dict) else {"type": kind} for name, kind in features.items()}
         columns = [{"name": name, **others} for name, others in settings.items()]
@@ -45,7 +45,7 @@ class Followed:
             "views": [view | self.view],
             "services": [{"name": self.name, "features": [f"{self.name}.{name}" for name in features]}],
         }
-        self.store.apply(yaml.safe_dump(document), quiet=True, yes=True)
+        self.store.apply(yaml.safe_dump(document), quiet=True, yes=True, empty=empty)
 
     def wait(self):
         return self.store.wait_for_source(self.name, timeout=DEADLINE_S)

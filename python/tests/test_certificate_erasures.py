@@ -49,7 +49,7 @@ def fill(store: Lineate) -> None:
 
 
 def create(store: Lineate, name: str, service: str = "cards", keys=range(10)) -> None:
-    header = f"{'id' if service == 'cards' else 'm'},event_timestamp\n"
+    header = f"{'id' if service.startswith('cards') else 'm'},event_timestamp\n"
     labels = store.write("labels.csv", header + "".join(f"{key},2024-06-01T00:00:00Z\n" for key in keys))
     store.json("dataset", "create", name, "--spine", labels, "--service", service)
 
@@ -261,7 +261,7 @@ def test_a_hash_of_remaining_rows_is_only_erased_by_its_word(place):
 def test_an_operator_records_the_hash_that_an_earlier_release_left_out(place):
     with tarfile.open(ROOT / "crates/lineate/tests/fixtures/format-4.tar.gz") as archive:
         archive.extractall(place.directory, filter="data")
-    place.json("dataset", "create", "shop/early_set", "--spine", "labels.csv", "--service", "shop/churn")
+    place.json("dataset", "create", "shop/early_set", "--spine", "labels.csv", "--service", "shop/churn@v2")
     since, command = re.search(r"sales from (\S+) to .*`lineate (.*)`", refusal(place, "shop/early_set")).groups()
     assert place.json(*command.split())["records"] == 1
     assert place.json(*command.split())["records"] == 0
@@ -273,7 +273,7 @@ def test_an_operator_records_the_hash_that_an_earlier_release_left_out(place):
     rows = pq.read_table(next((place.directory / "early/views").glob("sales*")))
     customer = rows.filter(pc.field("__commit_time") == datetime.datetime.fromisoformat(since))["id"][0]
     place.json("erase", "--entity", f"shop/customer={customer}", "--order", "request", "--yes")
-    place.json("dataset", "create", "shop/late_set", "--spine", "labels.csv", "--service", "shop/churn")
+    place.json("dataset", "create", "shop/late_set", "--spine", "labels.csv", "--service", "shop/churn@v2")
     in_row_table = "the store once hashed them without comparing them with the hash from their arrival"
     later = [line for line in certified(place, "shop/late_set", "late") if line.endswith(in_row_table)]
     assert len(later) == 1 and said.partition(",")[0] != later[0].partition(",")[0]

@@ -27,7 +27,7 @@ def store(tmp_path_factory):
 
 def define(store, name, features=AMOUNT, more="", others=""):
     view = f"{{name: {name}, entity: card, event_time: at, features: [{features}]{more}}}"
-    store.json("apply", "-", "--yes", stdin=f"{HEAD}views: [{view}{others}]")
+    store.json("apply", "-", "--yes", "--empty", stdin=f"{HEAD}views: [{view}{others}]")
 
 
 def load(store, view, keys=KEYS, at="2024-01-01T00:00:00Z", command="ingest", **more):

@@ -139,7 +139,7 @@ def test_a_cluster_releases_fills_repairs_and_erases_through_a_follower(tmp_path
         follower = cluster.follower()
         with connected(follower) as store:
             store.push("limits", [{"id": card, "ts": day(1), "most": card} for card in CARDS])
-            store.apply(ENTITIES + DEFINITIONS % ("int64", 10_000), yes=True, quiet=True)
+            store.apply(ENTITIES + DEFINITIONS % ("int64", 10_000), yes=True, quiet=True, empty=True)
             store.push("limits@v1", {"id": 3, "ts": day(1), "most": 33})
             store.push("limits", {"id": 2, "ts": day(1), "most": 22})
             assert store.fill("limits") > 0 and store.fill("limits") == 0

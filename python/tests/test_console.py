@@ -496,7 +496,7 @@ def test_lineage_follows_rows_through_versions_and_withdrawals_and_to_models_tha
         assert "withdrawn since" in ask(server.address, "/rows", urllib.parse.urlencode(form).encode()).text
 
         # A third one starts empty.
-        client.json("apply", "-", stdin=views.replace("amount, type: float64", "amount, type: string"))
+        client.json("apply", "-", "--empty", stdin=views.replace("amount, type: float64", "amount, type: string"))
         assert list(nodes("view:spending@v3", "all", "all")) == ["view:shop/spending@v3"]
         for _ in range(3):
             store.register_model("churn", datasets=["labelled"])

@@ -4,6 +4,7 @@ import re
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import corrected_before
 import grpc
@@ -58,10 +59,12 @@ def corrected(request):
 
 def then_and_now(store, name, user=1):
     """The amount for an earlier label and the present one, on which training sets and lookups must agree."""
+    # A training set of an earlier revision must name its version.
+    service = f"of_{name}@v{store._describe('service', f'of_{name}').service.version}"
     past = store.get(f"of_{name}", {"id": user}, at=LABELLED, mode="known")
     live = store.get(f"of_{name}", {"id": user})
     labels = [{"id": user, "event_timestamp": at} for at in (LABELLED, pd.Timestamp.now("UTC"))]
-    trained = store.training_set(labels, f"of_{name}").to_arrow().columns[-1].to_pylist()
+    trained = store.training_set(labels, service).to_arrow().columns[-1].to_pylist()
     assert [found[0][f"{name}__amount"] for found in (past, live)] == trained
     return trained
 
@@ -379,7 +382,8 @@ def test_an_export_can_be_loaded_again(corrected, tmp_path):
 
 def test_a_released_correction_counts_from_its_push(corrected):
     store = corrected("ruled")
-    define(store, "ruled", rules=[ln.Rule("small", "amount < 25", "hold")])
+    view = replace(store.view("ruled"), rules=[ln.Rule("small", "amount < 25", "hold")])
+    store.apply(view, ln.Service("of_ruled", ["ruled.amount"]), upgrade=True, yes=True, quiet=True)
     assert store.fill("ruled", from_view="ruled_held") == 2
     assert store.fill("ruled", from_view="ruled_held") == 0
     assert [then_and_now(store, "ruled", user) for user in (1, 2, 3)] == [[10, 20], [20, 20], [12, 12]]
@@ -492,8 +496,9 @@ def test_a_backfill_never_changes_the_past_of_an_earlier_revision(earlier):
     assert earlier.get("daily", {"id": 8}, at=LABELLED, mode="known")[0]["days__x"] == 20
 
     earlier.apply(corrected_before.WITH_Y, upgrade=True, yes=True, quiet=True)
-    with pytest.raises(ln.InvalidError, match="retire the earlier versions"):
-        earlier.fill("days", values=[{"id": 9, "ts": PAID, "y": 1}])
+    assert earlier.fill("days", values=[{"id": 9, "ts": PAID, "y": 1}]) > 0
+    past = [earlier.get(name, {"id": 9}, at=LABELLED, mode="known")[0]["days__x"] for name in ("daily@v1", "daily")]
+    assert past == [20, 10]
 
 
 @pytest.mark.long

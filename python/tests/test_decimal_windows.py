@@ -221,14 +221,14 @@ def test_results_without_the_oracle(shared: lineate.Store) -> None:
     assert [list(row.values()) for row in made.to_arrow(columns=made.features).to_pylist()] == expected
 
 
-def test_a_view_of_an_earlier_revision_gains_such_windows_and_keeps_its_values(place: Lineate) -> None:
+def test_a_view_of_an_earlier_revision_gains_such_windows_with_its_upgrade(place: Lineate) -> None:
     with tarfile.open(ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz") as archive:
         archive.extractall(place.directory, filter="data")
     gained = "{name: wei, sum: wei, over: [all]}, {name: mean, avg: 'coalesce(price, 0)', over: [all]}"
     text = (place.directory / "shop.yaml").read_text().replace("over: [36500d]}", f"over: [36500d]}}, {gained}")
-    place.json("apply", place.write("shop.yaml", text), "--yes")
+    place.json("apply", place.write("shop.yaml", text), "--yes", "--upgrade")
 
     one, two = (found["features"] for found in place.json("get", "churn", "--entity=id=1", "--entity=id=2")["entities"])
     assert [one["recent__wei_all"]["value"], two["recent__mean_all"]["value"]] == [str(10**30), 19.25]
-    # The third revision rounds a float beside a decimal.
-    assert one["recent__paid_36500d"]["value"] == ["0.000000000000000"]
+    # The third revision has rounded a float beside a decimal.
+    assert one["recent__paid_36500d"]["value"] == [1e-20]

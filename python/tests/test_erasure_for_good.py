@@ -112,7 +112,7 @@ def test_a_fill_leaves_out_old_events_of_a_new_second_key(store: lineate.Store, 
     send(store, tmp_path, "push", order(2, 1, now(), OLD, seller=71), order(2, 2, now(), seller=71))
     assert numbers(store) == [1, 2]
     text = ORDERS.replace("OPTIONS", WITH_IDS).replace("services", SALES)
-    store.apply(text.replace("int32", "'decimal(18,0)'"), yes=True, quiet=True)
+    store.apply(text.replace("int32", "'decimal(18,0)'"), yes=True, quiet=True, empty=True)
     with pytest.warns(lineate.DataWarning, match=LEFT_OUT):
         store.fill("orders")
     assert numbers(store) == [2]

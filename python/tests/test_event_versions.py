@@ -231,7 +231,7 @@ services: [{name: s, features: ["stats.*"]}]
     assert (found["m"], found["stats__paid_36500d"]) == (77, 1)
 
 
-def test_both_revisions_read_one_history(place):
+def test_both_revisions_get_the_same_writes(place):
     with tarfile.open(ROOT / "crates/lineate/tests/fixtures/level-2.tar.gz") as archive:
         archive.extractall(place.directory, filter="data")
     views = """
@@ -262,7 +262,7 @@ views:
         for name, amount, last in [("before", 1.0, [10.0, 2.0]), ("after", 10.0, [2.0, 10.0])]:
             right = [{"payments__amount": amount, "by_card__last_36500d": last}] * 2
             now = store.get(name, cards)
-            made = store.training_set(cards.append_column(TIME, [[now.as_of] * 2]), name)
+            made = store.training_set(cards.append_column(TIME, [[now.as_of] * 2]), f"{name}@v1")
             for found in (now, store.get(name, cards, at=now.as_of), made):
                 assert found.to_arrow().select(list(right[0])).to_pylist() == right
         assert pairs(store, 'SELECT id, amount FROM "payments@v1" WHERE card_id = 902') == {1: 10.0}

@@ -256,7 +256,8 @@ def test_a_derived_view_refuses_a_quotient_that_its_type_cannot_hold(server: Ser
 
 def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
-    affected, zero = {"view:recent", "view:worth", "view:means", "service:churn"}, "0.000000000000000"
+    views = {"view:wallet", "view:recent", "view:worth", "view:means"}
+    affected, zero = views | {"service:churn", "service:plain"}, "0.000000000000000"
     with serving(tmp_path) as server:
         client = server.client
 
@@ -266,13 +267,12 @@ def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
 
         client.json("refresh", "worth")
         assert looked_up("churn") == [zero, [zero], zero, None]
-        for node in [*affected, "view:wallet", "service:plain"]:
-            assert is_shown_outdated(server, node) == [node in affected] * 2, node
-        plan = client.json("apply", "shop.yaml")
-        assert not plan["applied"] and named(plan, "--upgrade") == affected
+        for node in affected:
+            assert is_shown_outdated(server, node) == [True, True], node
+        assert "--upgrade" in client.refused("apply", "shop.yaml", "--yes", kind="conflict")
 
         plan = client.json("apply", "shop.yaml", "--upgrade", "--yes")
-        assert named(plan, "revision: 3 -> 7") == affected and not named(plan, "--upgrade")
+        assert named(plan, "revision: 3 -> 8") == affected and not named(plan, "--upgrade")
         client.json("refresh", "worth")
         assert looked_up("churn") == [1e-20, [1e-20], 1e-20, f"{WEI // 3}.3333"]
         assert looked_up("churn@v1") == [zero, [zero], zero, None]
@@ -283,17 +283,13 @@ def test_the_third_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
         assert all(column in certified.stdout + certified.stderr for column in ("paid", "third"))
 
 
-@pytest.mark.parametrize(("value", "before", "after"), [("1_000", 1, 1000), ("nvl2('a', 1, 2) AS n", "1", 1)])
-def test_the_third_revision_keeps_how_it_reads_a_query(
-    tmp_path: Path, value: str, before: object, after: object
-) -> None:
+@pytest.mark.parametrize(("value", "right"), [("1_000", 1000), ("nvl2('a', 1, 2) AS n", 1)])
+def test_a_new_query_of_an_old_view_is_read_by_the_latest_revision(tmp_path: Path, value: str, right: int) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
     file = tmp_path / "shop.yaml"
     query = f"SELECT id, v FROM (SELECT id FROM wallet) w, (SELECT {value}) c(v)"
     file.write_text(re.sub(r"SELECT id, sum.*GROUP BY id", query, file.read_text()))
     with serving(tmp_path) as server:
-        for options, right in (([], before), (["--upgrade"], after)):
-            plan = server.client.json("apply", "shop.yaml", "--yes", *options)
-            assert ("view:means" in named(plan, "--upgrade")) == (not options)
-            server.client.json("refresh", "means")
-            assert server.client.json("sql", "SELECT v FROM means WHERE id = 1") == {"v": right}
+        server.client.json("apply", "shop.yaml", "--yes", "--upgrade")
+        server.client.json("refresh", "means")
+        assert server.client.json("sql", "SELECT v FROM means WHERE id = 1") == {"v": right}

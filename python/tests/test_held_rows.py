@@ -253,10 +253,10 @@ def test_an_undated_event_stays_held_while_it_could_hide_a_correction(place):
 
         store.push("served", held_before.table((9, "a", 899, D1)))
         store.push("served", held_before.table((8, "a", 800, None), (9, "a", 900, None), (10, None, 1000, None)))
-        store.apply(held_before.definitions(10_000), yes=True, quiet=True)
+        store.apply(held_before.definitions(10_000), upgrade=True, yes=True, quiet=True)
+        # The first version of the service still reads the rows by revision 1.
         with pytest.warns(lineate.DataWarning, match="could hide later corrections"):
             assert release_and_correct(7) == [7, 1000]
-        store.apply(held_before.definitions(10_000), upgrade=True, yes=True, quiet=True)
         store.retire("service:s@v1", yes=True)
         assert release_and_correct(8) == [7, 8, 900, 1000]
 
@@ -265,7 +265,7 @@ def test_rows_that_an_earlier_release_held_are_released_once(place):
     with tarfile.open(held_before.ARCHIVE) as archive:
         archive.extractall(place.directory, filter="data")
     with serving(place.directory) as server, lineate.connect(server.address) as store:
-        store.apply(held_before.definitions(10_000), yes=True, quiet=True)
+        store.apply(held_before.definitions(10_000), upgrade=True, yes=True, quiet=True)
         before_release = datetime.datetime.now(datetime.UTC)
         for view, known in [("summed", before_release), ("served", None)]:
             said = str(server.client.json("fill", view, "--from", f"{view}_held")["notices"])

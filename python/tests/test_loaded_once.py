@@ -149,13 +149,13 @@ def test_a_short_day_that_was_counted_in_utc_can_be_corrected(old):
     assert old.get("daily", {"id": 1}).to_arrow()["days__x"].to_pylist() == [2]
 
 
-def test_an_old_definition_warns_until_it_is_upgraded(old, caplog):
-    assert "upgrade=True" in str(old.plan(before.WITH_SHOP))
-    assert not old.apply(before.WITH_SHOP, quiet=True).applied
-    assert "upgrade=True" in caplog.text
-    assert "daily@v2" in str(old.plan(before.WITH_SHOP, upgrade=True))
+def test_an_old_definition_is_refused_until_it_is_upgraded(old):
+    assert all(words in str(old.plan(before.WITH_SHOP)) for words in ("upgrade=True", "daily@v2"))
+    with pytest.raises(lineate.ConflictError, match="upgrade=True"):
+        old.apply(before.WITH_SHOP, yes=True, quiet=True)
     assert old.apply(before.WITH_SHOP, upgrade=True, yes=True).applied
     assert old.plan(before.WITH_SHOP).warnings == []
+    assert old.ingest("sales", before.TABLE) == 0
 
 
 @pytest.mark.parametrize("route", ["table", "stream", "query", "file", "command"])

@@ -192,7 +192,7 @@ def test_created_times_are_counted_in_the_zone_of_the_view(shared, program, name
     define(shared, name, created_time="ts + 3d", files=files)
     shared.ingest(name, ROW | {"ts": day})
     define(shared, name, created_time=f"ts + {after}", files=files)
-    assert [shared.fill(name), shared.fill(name)] == [1, 0]
+    assert shared.fill(name) == 0
     shared.ingest(name, ROW | {"id": 2, "ts": day})
     shared.push(name, ROW | {"id": 3, "ts": day})
     program.json("push", name, stdin=f"id,ts,x\n4,{day},1\n")

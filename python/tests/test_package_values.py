@@ -380,9 +380,10 @@ def test_floats_are_rounded_with_a_notice_and_never_for_another_version(shared):
     third = pa.table(timed("columns", x=[1 / 3]))
     shared.apply(version("float64"), quiet=True)
     shared.push("rounded", third)
-    shared.apply(version("float32"), lineate.Service("rounded", ["rounded.*"]), quiet=True, yes=True)
+    narrower = [version("float32"), lineate.Service("rounded", ["rounded.*"])]
     with pytest.raises(lineate.InvalidError, match="does not fit float32"):
-        shared.fill("rounded")
+        shared.apply(*narrower, quiet=True, yes=True)
+    shared.apply(*narrower, quiet=True, yes=True, empty=True)
     with pytest.warns(lineate.DataWarning, match="rounded to the nearest float32"):
         shared.push("rounded", third)
     shared.apply(version("float64"), quiet=True, yes=True)

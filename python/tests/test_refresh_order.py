@@ -99,9 +99,8 @@ def test_refreshes_of_level_6_lose_their_tombstones_for_a_withdrawn_one(tmp_path
             return store.get("s", {"card_id": 1}, **when)[0][f"{view}__amount"]
 
         # The file has a rule that is refused today.
-        assert "can judge rows wrongly" in str(store.apply(refreshed_before.DEFINITIONS, quiet=True))
         with pytest.raises(lineate.InvalidError, match="power"):
-            store.plan(refreshed_before.DEFINITIONS.replace("< 9", "< 4"))
+            store.plan(refreshed_before.DEFINITIONS)
 
         assert amount("orphaned") is None
         with pytest.warns(UserWarning, match="no longer hide keys"):

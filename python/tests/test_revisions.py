@@ -12,7 +12,7 @@ from program import DEADLINE_S, ROOT, Lineate, serving
 WRAPPED, PRODUCT = -1_294_967_296, 3_000_000_000
 FIRST = [WRAPPED, WRAPPED, WRAPPED, 10, [1, 3, 2]]
 CORRECTED = [PRODUCT, PRODUCT, PRODUCT, 20, [3, 2, 1]]
-AFFECTED = {"view:sales", "view:recent", "view:worth", "service:churn"}
+AFFECTED = {"view:sales", "view:profile", "view:recent", "view:worth", "service:churn", "service:plain"}
 
 
 @pytest.fixture
@@ -48,28 +48,28 @@ def certified(store, name):
     return report["corrected_columns"], unchecked
 
 
-def test_an_unchanged_file_changes_nothing_and_the_affected_definitions_warn(server):
+def test_an_unchanged_file_is_refused_and_the_affected_definitions_warn(server):
     store = server.client
-    plan = store.json("apply", "shop.yaml")
-    assert not plan["applied"] and nodes(plan, is_warned) == AFFECTED
+    assert "view sales@v1 has revision 1" in store.refused("apply", "shop.yaml", "--yes", kind="conflict")
     store.json("refresh", "worth")
     assert values(store, "churn") == FIRST
-    for node in [*AFFECTED, "view:profile", "service:plain"]:
+    for node in AFFECTED:
         kind, name = node.split(":")
         with urllib.request.urlopen(f"http://{server.address}/node?name={kind}:shop/{name}") as page:
             shown = [store.run("show", node).stdout, page.read().decode()]
-        assert ["apply --upgrade" in text for text in shown] == [node in AFFECTED] * 2, node
+        assert ["apply --upgrade" in text for text in shown] == [True, True], node
 
 
-def test_a_new_version_inherits_its_revision_and_a_new_name_gets_the_latest(server):
+def test_a_new_name_gets_the_latest_revision_and_warns_of_its_inputs(server):
     store = server.client
-    text = (store.directory / "shop.yaml").read_text().replace("identity:", "ttl: 36500d\n    identity:")
-    text += '  - {name: new, features: ["sales.*"], on_demand: [{name: n, expression: sales__cents * sales__items}]}\n'
-    store.json("apply", "-", "--yes", stdin=text)
-    store.json("refresh", "worth")
-    assert values(store, "churn@v2") == FIRST
+    service = '{name: new, features: ["sales.*"], on_demand: [{name: n, expression: sales__cents * sales__items}]}'
+    store.json("apply", "-", stdin=f"project: shop\nservices: [{service}]")
     assert store.json("get", "new", "--entity", "id=1")["entities"][0]["features"]["n"]["value"] == PRODUCT
-    assert "reads sales@v2 of revision 1" in store.json("show", "service:new")["revision_warning"]
+    assert "reads sales@v1 of revision 1" in store.json("show", "service:new")["revision_warning"]
+
+    # An upgrade includes the views that a file only reads.
+    store.json("apply", "-", "--upgrade", "--yes", stdin=f"project: shop\nservices: [{service}]")
+    assert store.json("show", "service:new")["revision_warning"] is None
 
 
 def test_an_upgrade_is_confirmed_and_leaves_earlier_versions_as_they_were(server):
@@ -77,7 +77,8 @@ def test_an_upgrade_is_confirmed_and_leaves_earlier_versions_as_they_were(server
     refused = store.run("apply", "shop.yaml", "--upgrade", "--format", "json").error()["message"]
     assert "recent__last_36500d is computed by another revision" in refused
     plan = store.json("apply", "shop.yaml", "--upgrade", "--yes")
-    assert nodes(plan, lambda change: change["kind"] == "changed") == AFFECTED and not nodes(plan, is_warned)
+    assert nodes(plan, lambda change: change["kind"] == "changed") == AFFECTED | {"view:sales_held"}
+    assert not nodes(plan, is_warned)
     store.json("refresh", "worth", "--at", "2024-01-01T01:00:00Z")
     assert (values(store, "churn@v1"), values(store, "churn")) == (FIRST, CORRECTED)
     assert store.json("dataset", "verify", "early")["verified"]
@@ -91,9 +92,11 @@ def test_an_upgrade_is_confirmed_and_leaves_earlier_versions_as_they_were(server
 def test_a_removed_feature_that_is_put_back_has_its_rows_again(server):
     store = server.client
     view = "project: shop\nviews: [{name: sales, entity: customer, event_time: at, created_time: known, "
+    store.json("apply", "shop.yaml", "--upgrade", "--yes")
     store.json("apply", "-", "--yes", stdin=view + "identity: [sale], features: [{name: sale, type: int64}]}]")
     store.json("apply", "shop.yaml", "--yes")
-    assert values(store, "churn@v2") == FIRST
+    store.json("refresh", "worth")
+    assert values(store, "churn") == CORRECTED
 
 
 def test_an_undone_rename_keeps_all_rows_and_an_undone_addition_asks(shared):
@@ -116,7 +119,7 @@ services: [{{name: undo, features: [undo.*]}}]
     Lineate(ROOT, ("--addr", shared.address)).json("fill", "undo", "--from", "undo_held")
     assert shared.get("undo", {"id": [1, 2]}).to_arrow()["undo__a"].to_pylist() == [7, 14]
     apply(first + ", {name: c, type: int64}")
-    with pytest.raises(lineate.LineateError, match="null until undo@v5 has rows"):
+    with pytest.raises(lineate.LineateError, match="undo__c is gone"):
         apply(first)
     assert "let services read `undo@v3`" in str(apply(first, yes=True))
 

@@ -160,7 +160,7 @@ def test_a_store_that_aged_below_level_16_is_certified_and_stops_growing(place, 
     with tarfile.open(AGED_STORE) as archive:
         archive.extractall(place.directory, filter="data")
     place.verified()
-    create(place, "few", keys=[0])
+    create(place, "few", f"cards@v{place.json('show', 'service:cards')['version']}", keys=[0])
     assert "lineate rehash shop/pay@v2" in refusal(place, "few")
     if rehashes:
         assert place.json("rehash", "pay")["records"] == 1

@@ -1,4 +1,4 @@
-"""Definitions of revision 6 keep their values, and warn if these could differ, until they are upgraded."""
+"""A new version of a service of revision 6 gets the corrections of revision 7."""
 
 import json
 import subprocess
@@ -22,50 +22,19 @@ CORRECTED = {
     f"hour({LOCAL} - INTERVAL '1 day')": (None, 2),
     "hour(CAST(date_trunc('day', (asked + INTERVAL '46 days') AT TIME ZONE 'Africa/Cairo') AS TIMESTAMP))": (1, 0),
 }
-UNAFFECTED = [
-    "price * 0.5",
-    "price > 19.98",
-    "round(price, 1)",
-    "CASE WHEN price > 0 THEN 0.5 ELSE 1 END = 1",
-    "round(CAST(price AS DOUBLE) * 0.5, 2)",
-    "floor(CAST(price AS DOUBLE))",
-    "cardinality([price])",
-    "coalesce(cardinality([price]), 0) > 1",
-    "3 / (coalesce(cardinality([price]), 0) + 1)",
-    f"hour({LOCAL} - INTERVAL '1 hour')",
-    f"CAST(date_trunc('day', {LOCAL}) AS TIMESTAMP)",
-    "date(asked - INTERVAL '1 day')",
-]
 REQUEST = {"id": 1, "price": Decimal("19.99"), "asked": datetime(2024, 3, 11, 8, 30, tzinfo=UTC)}
 
 
 @pytest.mark.filterwarnings("ignore::lineate.DataWarning")
-def test_the_sixth_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path) -> None:
+def test_a_new_version_does_not_inherit_the_mistakes_of_the_sixth_revision(tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/level-14.tar.gz"], cwd=tmp_path, check=True)
+    features = {f"f{number}": text for number, text in enumerate(CORRECTED)}
+    request = {"price": "decimal(12,2)", "asked": "timestamp"}
     with serving(tmp_path) as server, lineate.connect(server.address, project="shop") as store:
-
-        def service(expressions: list[str]) -> lineate.Service:
-            """A new version inherits the revision of this name."""
-            features = {f"f{number}": text for number, text in enumerate(expressions)}
-            features["uses_request"] = "price IS NULL AND asked IS NULL"
-            return lineate.Service(
-                "churn", ["profile.tier"], request={"price": "decimal(12,2)", "asked": "timestamp"}, on_demand=features
-            )
-
-        def is_outdated(expressions: list[str]) -> bool:
-            return any("it has revision 6" in warning for warning in store.plan(service(expressions)).warnings)
-
-        def answers() -> list:
-            found = store.get("churn", REQUEST)[0]
-            return [repr(found[f"f{number}"]) for number in range(len(CORRECTED))]
-
-        assert [text for text in CORRECTED if not is_outdated([text])] == []
-        assert [text for text in UNAFFECTED if is_outdated([text])] == []
-        sixth, seventh = ([repr(value) for value in values] for values in zip(*CORRECTED.values(), strict=True))
-        store.apply(service(list(CORRECTED)), yes=True, quiet=True)
-        assert answers() == sixth
-        store.apply(service(list(CORRECTED)), upgrade=True, yes=True, quiet=True)
-        assert answers() == seventh and not is_outdated(list(CORRECTED))
+        service = lineate.Service("churn", ["profile.tier"], request=request, on_demand=features)
+        store.apply(service, yes=True, upgrade=True, quiet=True)
+        found = store.get("churn", REQUEST)[0]
+    assert [repr(found[name]) for name in features] == [repr(seventh) for _, seventh in CORRECTED.values()]
 
 
 def test_a_certificate_names_only_the_columns_that_the_checker_cannot_repeat(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Definitions of revision 5, in a store of release 0.13, keep their values and warn until they are upgraded."""
+"""Definitions of revision 5, in a store of release 0.13, keep their values until they are upgraded."""
 
 import subprocess
 from datetime import UTC, datetime
@@ -16,7 +16,8 @@ CORRECTED = {
     "profile__tier": (1, 2),
     "is_high": (None, True),
 }
-AFFECTED = {"view:payments", "view:by_customer", "view:by_store", "view:profile", "service:churn"}
+VIEWS = {"view:payments", "view:visits", "view:by_customer", "view:by_store", "view:profile"}
+AFFECTED = VIEWS | {"service:churn", "service:plain"}
 KEYS = {"id": 1, "store_id": 7}
 
 
@@ -34,21 +35,20 @@ def test_the_fifth_revision_keeps_its_values_until_it_is_upgraded(tmp_path: Path
             first, *others = CORRECTED
             return [trained[first], *(live[name] for name in others)]
 
-        assert answers("churn") == fifth
-        for node in [*AFFECTED, "view:visits", "service:plain"]:
-            assert is_shown_outdated(server, node) == [node in AFFECTED] * 2, node
-        plan = server.client.json("apply", "shop.yaml")
-        assert not plan["applied"] and named(plan, "--upgrade") == AFFECTED
+        assert answers("churn@v1") == fifth
+        for node in AFFECTED:
+            assert is_shown_outdated(server, node) == [True, True], node
+        assert "--upgrade" in server.client.refused("apply", "shop.yaml", "--yes", kind="conflict")
 
         plan = server.client.json("apply", "shop.yaml", "--upgrade", "--yes")
-        assert named(plan, "revision: 5 -> 7") == AFFECTED and not named(plan, "--upgrade")
+        assert named(plan, "revision: 5 -> 8") == AFFECTED and not named(plan, "--upgrade")
         assert answers("churn") == sixth
         assert answers("churn@v1") == fifth
         assert server.client.json("dataset", "verify", "early")["verified"]
 
 
 def test_a_derived_view_of_an_earlier_revision_starts_empty_when_it_is_upgraded(tmp_path: Path) -> None:
-    # This store has a derived view. Both views inherit their old revision from it.
+    # This store has a derived view.
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-3.tar.gz"], cwd=tmp_path, check=True)
     definitions = """project: shop
 views:
@@ -56,19 +56,18 @@ views:
   - {name: worth, entity: customer, ttl: 30d, sql: 'SELECT id, coins FROM wallet'}
 """
     with serving(tmp_path) as server:
-        server.client.json("apply", "-", "--yes", stdin=definitions)
-        plan = server.client.json("apply", "-", "--upgrade", "--yes", stdin=definitions.replace("30d", "60d"))
-    assert "view:worth" in named(plan, "revision: 3 -> 7")
+        plan = server.client.json("apply", "-", "--upgrade", "--yes", stdin=definitions)
+    assert "view:worth" in named(plan, "revision: 3 -> 8")
     assert named(plan, "starts empty: `lineate refresh worth`") == {"view:worth"}
 
 
 def test_one_upgrade_moves_a_derived_view_to_its_corrected_input(tmp_path: Path) -> None:
     subprocess.run(["tar", "-xf", ROOT / "crates/lineate/tests/fixtures/revision-5.tar.gz"], cwd=tmp_path, check=True)
-    derived = "  - {name: tiers, entity: customer, sql: 'SELECT id, tier FROM profile'}\nservices:"
+    derived = "{name: tiers, entity: customer, sql: 'SELECT id, tier FROM profile'}"
     definitions = tmp_path / "shop.yaml"
-    definitions.write_text(definitions.read_text().replace("services:", derived))
+    definitions.write_text(definitions.read_text().replace("services:", f"  - {derived}\nservices:"))
     with serving(tmp_path) as server:
-        server.client.json("apply", "shop.yaml")
+        server.client.json("apply", "-", stdin=f"project: shop\nviews: [{derived}]")
         plan = server.client.json("apply", "shop.yaml", "--upgrade", "--yes")
         assert named(plan, "inputs: profile@v1 -> profile@v2") == {"view:tiers"}
         assert not server.client.json("apply", "shop.yaml", "--upgrade", "--yes")["applied"]

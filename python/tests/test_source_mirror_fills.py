@@ -72,6 +72,13 @@ def test_an_empty_version_is_not_compared(mirror: Mirror, remedy: str, history: 
     assert view.history("n") == history
 
 
+def test_a_mirror_goes_on_in_a_version_that_apply_has_filled(mirror: Mirror) -> None:
+    mirror.overwrite({1: 11})
+    mirror.view.define({"n": "float64"}, empty=False)
+    mirror.overwrite({1: 12})
+    assert mirror.view.history("n") == [(10.0,), (11.0,), (12.0,)]
+
+
 def test_apply_suggests_no_fill_that_a_mirror_refuses(mirror: Mirror) -> None:
     definitions = """
         project: shop

@@ -30,21 +30,21 @@ def is_shown_outdated(server: Server, node: str) -> list[bool]:
         return ["apply --upgrade" in text for text in (server.client.run("show", node).stdout, page.read().decode())]
 
 
-def test_an_upgrade_of_the_level_7_store_only_changes_its_derived_view(server: Server) -> None:
-    changed = named(server.client.json("apply", "shop.yaml", "--upgrade", "--plan"), "revision")
-    assert {name for name in changed if name.startswith("view:")} == {"view:worth"}
+def test_a_plan_shows_the_upgrade_of_the_level_7_store_and_changes_nothing(server: Server) -> None:
+    changed = named(server.client.json("apply", "shop.yaml", "--plan"), "revision: 2 -> 8")
+    assert {"view:sales", "view:profile", "view:recent", "view:worth"} <= changed
     assert server.client.json("show", "view:worth")["revision"] == 2
 
 
-def test_a_stored_subquery_that_is_wrong_warns_until_it_is_upgraded(server: Server) -> None:
+def test_a_subquery_that_revision_2_gets_wrong_comes_with_an_upgrade(server: Server) -> None:
     store = server.client
     query = "SELECT id, 1 AS n FROM t WHERE EXISTS (SELECT * FROM a, t AS b WHERE b.k = t.k + 1)"
 
-    def file(features_of_a: str, sql: str = query) -> str:
+    def file(features_of_a: str) -> str:
         views = [
             "{name: t, entity: customer, event_time: at, features: [{name: k, type: int64}]}",
             f"{{name: a, entity: customer, event_time: at, features: [{features_of_a}]}}",
-            f"{{name: worth, entity: customer, sql: '{sql}'}}",
+            f"{{name: worth, entity: customer, sql: '{query}'}}",
         ]
         return f"project: shop\nviews: [{', '.join(views)}]"
 
@@ -55,21 +55,14 @@ def test_a_stored_subquery_that_is_wrong_warns_until_it_is_upgraded(server: Serv
             for row in store.run("sql", "SELECT id FROM worth", "--format", "json").stdout.splitlines()
         ]
 
-    store.json("apply", "-", "--yes", stdin=file(""))
-    # With a second column `k`, the stored query has the form that its revision gets wrong.
+    # With a second column `k`, the query has the form that the revision of the view gets wrong.
     confused = file("{name: k, type: int64}")
-    assert named(store.json("apply", "-", "--yes", stdin=confused), "several columns named `k`") == {"view:worth"}
+    assert is_shown_outdated(server, "view:worth") == [True, True]
+    plan = store.json("apply", "-", "--upgrade", "--yes", stdin=confused)
+    assert named(plan, "revision: 2 -> 8") == {"view:worth"} and not named(plan, "several columns named")
     for view, rows in [("t", [(1, 10), (2, 11)]), ("a", [(1, 12)])]:
         store.write(f"{view}.csv", "id,k,at\n" + "".join(f"{id},{k},2024-01-01T00:00:00Z\n" for id, k in rows))
         store.json("ingest", view, f"{view}.csv")
-    assert keys() == [2]
-    assert is_shown_outdated(server, "view:worth") == [True, True]
-    assert not store.json("apply", "-", stdin=confused)["applied"]
-    changed = file("{name: k, type: int64}", query.replace("1 AS n", "2 AS n"))
-    assert "--upgrade" in store.refused("apply", "-", "--yes", stdin=changed)
-
-    plan = store.json("apply", "-", "--upgrade", "--yes", stdin=confused)
-    assert named(plan, "revision: 2 -> 7") == {"view:worth"} and not named(plan, "warning")
     assert keys() == [1]
     assert is_shown_outdated(server, "view:worth") == [False, False]
 
@@ -92,6 +85,6 @@ def test_labels_have_the_types_of_their_query(server: Server) -> None:
     labels = (
         "SELECT 1 AS id, now() AS event_timestamp, CASE WHEN n = 0 THEN 1 ELSE 0.5 END AS half FROM (SELECT 4 AS n)"
     )
-    assert server.client.json("sql", f"SELECT half FROM training_set(({labels}), 'plain')") == {"half": 0.5}
+    assert server.client.json("sql", f"SELECT half FROM training_set(({labels}), 'plain@v1')") == {"half": 0.5}
     labels = "SELECT 1 AS id, now() AS event_timestamp, 1 AS label UNION ALL SELECT 2, now(), 0.5"
-    assert server.client.json("sql", f"SELECT sum(label) AS n FROM training_set(({labels}), 'plain')") == {"n": 1.5}
+    assert server.client.json("sql", f"SELECT sum(label) AS n FROM training_set(({labels}), 'plain@v1')") == {"n": 1.5}

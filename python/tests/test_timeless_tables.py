@@ -131,7 +131,7 @@ def test_a_new_version_gives_no_newer_values_to_earlier_labels(shared, name, pri
     define(shared, name)
     shared.ingest(name, rows(1))
     retyped = replace(PRODUCTS, name=name, features={"price": "float64"})
-    shared.apply(lineate.Service(name, [retyped]), yes=True, quiet=True)
+    shared.apply(lineate.Service(name, [retyped]), yes=True, quiet=True, empty=True)
     shared.ingest(name, rows(price))
     assert prices(shared, name, LONG_AGO) == [earlier, None]
     shared.fill(name)
@@ -208,7 +208,7 @@ def test_a_row_that_only_an_earlier_version_stores_is_compared_with_that(shared,
     shared.ingest(name, rows(1))
     [read] = shared.sql(f"SELECT * FROM {name}").to_arrow().to_pylist()
     shared.push(name, rows(2))
-    shared.apply(replace(PRODUCTS, name=name, features={"price": "float64"}), yes=True, quiet=True)
+    shared.apply(replace(PRODUCTS, name=name, features={"price": "float64"}), yes=True, quiet=True, empty=True)
     shared.push(name, read | {"price": price})
     assert (prices(shared, name, LONG_AGO), prices(shared, name)) == ([1, None], [latest, None])
 
@@ -218,7 +218,7 @@ def test_a_value_for_a_feature_of_a_new_version_is_an_edit(shared):
     shared.ingest("stocked", rows(1))
     [read] = shared.sql("SELECT * FROM stocked").to_arrow().to_pylist()
     newer = replace(PRODUCTS, name="stocked", features={"price": "float64", "stock": "int64"})
-    shared.apply(newer, yes=True, quiet=True)
+    shared.apply(newer, yes=True, quiet=True, empty=True)
     renamed = {"price": "float64", "inventory": lineate.Feature("int64", was="stock")}
     shared.apply(replace(newer, features=renamed), yes=True, quiet=True)
     shared.push("stocked", read | {"inventory": 5})
@@ -238,7 +238,7 @@ def test_a_row_that_was_deleted_for_all_labels_comes_back_from_now_on(shared):
     shared.push("undeleted", read | {"__deleted": True})
     assert prices(shared, "undeleted") == [9, None]
     newer = replace(PRODUCTS, name="undeleted", features={"price": "float64", "stock": "int64"})
-    shared.apply(newer, yes=True, quiet=True)
+    shared.apply(newer, yes=True, quiet=True, empty=True)
     shared.push("undeleted", read | {"stock": 5, "__deleted": True})
     assert prices(shared, "undeleted") == [9, None]
 

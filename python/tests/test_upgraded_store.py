@@ -17,7 +17,7 @@ def test_old_and_new_training_sets_of_an_upgraded_store_are_certified(place):
         archive.extractall(place.directory, filter="data")
     assert place.json("upgrade")["upgraded"]
     # This one also reads the rows that were unsealed.
-    place.json("dataset", "create", "shop/new", "--spine", "labels.csv", "--service", "shop/churn")
+    place.json("dataset", "create", "shop/new", "--spine", "labels.csv", "--service", "shop/churn@v2")
     for name in ["busy", "new"]:
         place.json("dataset", "certify", f"shop/{name}", "--output", place.directory / name)
         line = [sys.executable, place.directory / name / "leaks.py"]

@@ -80,7 +80,7 @@ def test_only_results_that_the_store_wrote_count_also_after_callers_could_write_
 
 def test_the_gate_and_the_monitor_know_a_withdrawal_and_a_new_definition(old):
     with serving(old.directory) as server, lineate.connect(server.address, project="shop") as store:
-        store.apply(WITH_TTL, yes=True, quiet=True)
+        store.apply(WITH_TTL, yes=True, upgrade=True, quiet=True)
         log = store.log_predictions("churn@production")
         features = store.get("churn", {"id": [1]})
         log.add(features, [0.5])

@@ -87,12 +87,29 @@ fn no_live_service_answers_differently_unless_that_is_confirmed() {
 }
 
 #[test]
+fn a_new_version_has_the_rows_of_its_view_when_it_takes_over() {
+    let place = live();
+    let plan = change(&place, "int64", "float64", &["--plan"]).text();
+    assert!(plan.contains("v@v2 gets the rows of v@v1 before it answers or takes writes"), "{plan}");
+    assert!(
+        plan.contains("v__x has type float64 instead of int64") && !plan.contains("is running"),
+        "{plan}"
+    );
+    let applied = change(&place, "int64", "float64", &["--yes"]).text();
+    assert!(!applied.contains("next:") && !applied.contains("in the meantime"), "{applied}");
+    assert_eq!((value(&place, "s"), value(&place, "s@v1")), (json!(1.0), json!(1)));
+    assert_eq!(place.json("fill v")["rows"], 0);
+    assert_eq!(place.json("apply changed.yaml")["applied"], false);
+    assert_eq!(place.json("verify")["verified"], true);
+}
+
+#[test]
 fn a_version_that_starts_empty_leaves_callers_of_the_earlier_one_their_rows() {
     let place = live();
-    let json = change(&place, "int64", "float64", &["--plan", "--format", "json"]).json();
+    let json = change(&place, "int64", "float64", &["--plan", "--empty", "--format", "json"]).json();
     let differs = json!({"from": "s@v1", "to": "s@v2", "differences": ["v is null until v@v2 has rows"]});
     assert_eq!(json["changed_answers"], json!([differs]));
-    change(&place, "int64", "float64", &["--yes", "--format", "json"]).json();
+    change(&place, "int64", "float64", &["--yes", "--empty", "--format", "json"]).json();
     place.embedded_with(&["push", "v"], &row(2)).text();
     place.write("three.ndjson", &row(3));
     assert_eq!(place.json("ingest v three.ndjson")["view"], "v@v2");
@@ -106,7 +123,7 @@ fn a_new_version_is_filled_with_one_command_and_traced_to_the_files() {
     place.write("two.ndjson", &row(2));
     place.json("ingest v two.ndjson");
     change(&place, "{name: x, type: int64}", "{name: x, type: int64}, {name: y, type: string}", &[]).text();
-    change(&place, "event_time: ts", "event_time: ts, created_time: told", &["--yes"]).text();
+    change(&place, "event_time: ts", "event_time: ts, created_time: told", &["--yes", "--empty"]).text();
     assert_eq!(value(&place, "s"), Value::Null);
     let filled = place.json("fill v");
     let source = &filled["sources"][0];
@@ -115,11 +132,6 @@ fn a_new_version_is_filled_with_one_command_and_traced_to_the_files() {
         (&json!(2), &json!("v@v2"), &json!("v@v3"))
     );
     assert_eq!(value(&place, "s"), 2);
-    // No label is from after the rows came.
-    assert!(filled["notices"].to_string().contains("v@v2 has no created times"), "{filled}");
-    place.write("labels.csv", "k,event_timestamp\na,2024-01-05T00:00:00Z\n");
-    let made = place.json("dataset create d --spine labels.csv --service s");
-    assert!(made["notices"].to_string().contains("known only later"), "{made}");
     let again = place.embedded(&["fill", "v"]).text();
     assert!(again.contains("v@v3 already has all rows of v@v2"), "{again}");
     let traced = place.json(&format!("trace {} --up", source["record"].as_str().expect("an id")));
@@ -172,7 +184,7 @@ fn a_correction_that_hides_a_file_is_told_when_the_file_comes_again() {
 #[test]
 fn a_rename_without_was_is_told_and_can_be_mended() {
     let place = live();
-    let renamed = change(&place, "name: x", "name: z", &["--yes"]).text();
+    let renamed = change(&place, "name: x", "name: z", &["--yes", "--empty"]).text();
     assert!(renamed.contains("if `z` is `x` under a new name, add `was: x` to it"), "{renamed}");
     let filled = place.embedded(&["fill", "v"]).text();
     assert!(filled.contains("has no such features: `z`"), "{filled}");
@@ -220,7 +232,7 @@ fn a_view_gets_another_name_and_keeps_its_rows() {
 #[test]
 fn second_thoughts_about_a_type_cost_no_rows() {
     let place = live();
-    let plan = change(&place, "int64", "float64", &["--plan"]).text();
+    let plan = change(&place, "int64", "float64", &["--plan", "--empty"]).text();
     for line in [
         "v@v2 starts empty: `lineate fill v` loads the rows of earlier versions",
         "rows written to `v` must also fit v@v1 while s@v1 reads it; `lineate retire view:v@v1` ends that",
@@ -228,13 +240,13 @@ fn second_thoughts_about_a_type_cost_no_rows() {
     ] {
         assert!(plan.contains(line), "{plan}");
     }
-    let applied = change(&place, "int64", "float64", &["--yes"]).text();
+    let applied = change(&place, "int64", "float64", &["--yes", "--empty"]).text();
     assert!(applied.ends_with("next: `lineate fill v`\n") && !plan.contains("next:"), "{applied}");
     place.embedded_with(&["push", "v"], &row(2)).text();
     place.embedded_with(&["push", "v@v2"], &row(3)).text();
 
     // The edit is undone: the rows are there again, but for those that were written to the other version alone.
-    let undone = place.embedded(&["apply", "v.yaml", "--yes"]).text();
+    let undone = place.embedded(&["apply", "v.yaml", "--yes", "--empty"]).text();
     assert!(undone.contains("v@v3 has the rows of v@v1 again"), "{undone}");
     assert_eq!(value(&place, "s"), 2);
     let filled = place.json("fill v");
@@ -260,7 +272,7 @@ fn a_filled_version_has_renamed_features_and_rows_without_a_created_time() {
     place.embedded_with(&["push", "v"], &told(1, "\"2024-01-01T06:00:00Z\"")).text();
     place.embedded_with(&["push", "v"], &told(2, "null")).text();
     place.write("w.yaml", &with_created.replace("name: x, type: int64", "name: z, was: x, type: float64"));
-    place.json("apply w.yaml --yes");
+    place.json("apply w.yaml --yes --empty");
     let filled = place.json("fill v");
     assert_eq!(filled["rows"], 2);
     assert!(!filled["notices"].to_string().contains("null in"), "{filled}");
@@ -271,7 +283,7 @@ fn a_filled_version_has_renamed_features_and_rows_without_a_created_time() {
     place.json("export v --output v.ndjson");
     let rows = place.read("v.ndjson");
     let rows: Vec<Value> = rows.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-    let values: Vec<(&Value, &Value)> = rows.iter().map(|row| (&row["z"], &row["told"])).collect();
+    let values: Vec<(&Value, &Value)> = rows.iter().map(|row| (&row["z"], &row["known_at"])).collect();
     assert_eq!(
         values,
         [(&json!(1.0), &json!("2024-01-01T06:00:00.000000Z")), (&json!(2.0), &undated["__commit_time"])]

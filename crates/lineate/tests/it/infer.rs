@@ -288,7 +288,6 @@ fn the_total_of_a_day_is_known_at_its_end() {
 
     place.write("rain.yaml", &found.replace("# created_time:", "created_time:"));
     place.json("apply rain.yaml --yes");
-    assert_eq!(place.json("fill rain")["rows"], 20);
     assert_eq!(place.json("fill rain")["rows"], 0);
     let (notices, known) = values("known");
     assert!(!notices.contains("labels have exactly"), "{notices}");
@@ -296,7 +295,6 @@ fn the_total_of_a_day_is_known_at_its_end() {
     // Another duration is for all rows.
     place.write("rain.yaml", &found.replace("# created_time: date + 1d", "created_time: date + 2d"));
     place.json("apply rain.yaml --yes");
-    assert_eq!(place.json("fill rain")["rows"], 20);
     assert_eq!(values("later").1, [None, None].into_iter().chain((1..19).map(Some)).collect::<Vec<_>>());
 }
 
@@ -319,7 +317,6 @@ fn infer_and_a_training_set_suggest_the_same_created_time() {
     // With the advice, the first day of each month gets the row of the month before, however long that was.
     place.write("rain.yaml", &found.replace("# created_time:", "created_time:"));
     place.json("apply rain.yaml --yes");
-    assert_eq!(place.json("fill rain")["rows"], 12);
     place.write("later.csv", "station,date,total\ns,2025-02-01,14\n");
     place.json("ingest rain later.csv");
     for (day, total) in [("2024-02-29", 1), ("2024-03-01", 2), ("2024-05-01", 4), ("2025-03-01", 14)] {

@@ -61,7 +61,23 @@ impl Fixture {
     }
 
     pub(crate) fn json(&self, target: &str, line: &str) -> Value {
-        self.run(target, line, "").json()
+        self.run(target, &self.naming_version(target, line), "").json()
+    }
+
+    /// Adds the version of the service to a line that creates a training set. Without it, that would wait for an upgrade.
+    fn naming_version(&self, target: &str, line: &str) -> String {
+        let service = line.split(' ').skip_while(|word| *word != "--service").nth(1);
+        let Some(service) = service.filter(|name| line.starts_with("dataset create") && !name.contains('@'))
+        else {
+            return line.to_owned();
+        };
+        let shown = self.run(target, &format!("show service:{service}"), "").json();
+        line.replace(&format!("--service {service}"), &format!("--service {service}@v{}", shown["version"]))
+    }
+
+    /// The definitions of a project as a file.
+    fn export(&self, project: &str) -> String {
+        self.place.embedded(&["show", &format!("project:{project}"), "--format", "yaml"]).text()
     }
 
     /// Asks what the release was asked. This adds training sets.
@@ -164,7 +180,7 @@ fn the_current_format_and_level_have_fixtures() {
 }
 
 #[test]
-fn applying_the_export_of_any_fixture_changes_nothing() {
+fn the_export_of_any_fixture_upgrades_it_once() {
     let archives = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")).expect("lists");
     let files = archives.map(|entry| entry.expect("reads").file_name().into_string().expect("UTF-8"));
     let names: Vec<String> =
@@ -179,12 +195,16 @@ fn applying_the_export_of_any_fixture_changes_nothing() {
         let definitions = listing["definitions"].as_array().expect("definitions");
         let mut projects: Vec<&str> = definitions.iter().filter_map(|one| one["project"].as_str()).collect();
         projects.dedup();
+        for project in &projects {
+            fixture.run(EMBEDDED, "apply - --yes --upgrade", &fixture.export(project)).json();
+        }
         for project in projects {
-            let node = format!("project:{project}");
-            let exported = fixture.place.embedded(&["show", &node, "--format", "yaml"]).text();
-            let plan = fixture.run(EMBEDDED, "apply - --yes", &exported).json();
-            let is_planned = plan["changes"].as_array().is_some_and(|changes| !changes.is_empty());
-            assert!(is_planned && plan["applied"] == false, "{name}: {plan}\n{exported}");
+            let exported = fixture.export(project);
+            for line in ["apply - --yes", "apply - --yes --upgrade"] {
+                let plan = fixture.run(EMBEDDED, line, &exported).json();
+                let is_planned = plan["changes"].as_array().is_some_and(|changes| !changes.is_empty());
+                assert!(is_planned && plan["applied"] == false, "{name}: {plan}\n{exported}");
+            }
         }
     }
 }
@@ -378,6 +398,7 @@ services: [{name: channels, features: ['by_channel.*']}]
     let exported = questions.find(|question| question["line"] == "export shop/sales --output out.ndjson");
     let in_web =
         exported.and_then(|export| export["rows"].as_str()).expect("rows").matches("\"web\"").count();
+    fixture.run(EMBEDDED, "apply - --yes --upgrade", &fixture.export("shop")).json();
     fixture.place.write("windows.yaml", windows);
     fixture.json(EMBEDDED, "apply windows.yaml");
     let found = fixture.json(EMBEDDED, "get shop/channels --entity channel=web");
@@ -627,8 +648,12 @@ fn store_and_backup_of_level_15_keep_their_replay_and_their_sources() {
     fs::write(fixture.path("server.yaml"), settings).expect("writes");
     for directory in ["store", "restored"] {
         // The stored sources still equal their files.
-        let apply = "apply definitions/accounts.yaml definitions/clicks.yaml definitions/profiles.yaml";
-        assert_eq!(fixture.json(&format!("--data-dir {directory}"), apply)["applied"], false);
+        let apply =
+            "apply definitions/accounts.yaml definitions/clicks.yaml definitions/profiles.yaml --plan";
+        let plan = fixture.json(&format!("--data-dir {directory}"), apply);
+        let sources =
+            plan["changes"].as_array().expect("changes").iter().filter(|change| change["what"] == "source");
+        assert_eq!(sources.map(|source| &source["kind"]).collect::<Vec<_>>(), ["unchanged"; 3]);
         let options = ["--data-dir", directory, "--listen", "127.0.0.1:0", "--config", "server.yaml"];
         let server = serve_with(fixture.place.path(), &options);
         let target = format!("--addr {}", server.address);

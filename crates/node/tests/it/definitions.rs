@@ -5,10 +5,13 @@ use std::{path::Path, sync::Arc};
 use arrow::array::{RecordBatch, StringArray};
 use lineate_ledger::{Record, record::Kind};
 use lineate_node::{
-    Error, InputRows, Node, Removable,
-    api::{LoadFile, LoadReport, LoadRequest, LookupRequest, Reading},
+    Error, InputRows, Node, Removable, WithdrawRequest,
+    api::{DefinitionChanges, Intent, LoadFile, LoadReport, LoadRequest, LookupRequest, OnProgress, Reading},
 };
-use lineate_state::catalog::authored::Definitions;
+use lineate_state::{
+    catalog::{Revising, authored::Definitions},
+    command::WithdrawnRows,
+};
 use lineate_types::{ErrorKind, HasKind, limits};
 use serde_json::{Value, json};
 
@@ -42,11 +45,25 @@ async fn open(path: &Path) -> Node {
     node
 }
 
-/// Applies definitions after their plan was looked at.
+/// Applies definitions after their plan was looked at. A new history starts empty.
 async fn confirm(node: &Node, file: &Definitions) {
-    let plan = node.definitions().apply(&tester(), file, true).await.expect("plans");
+    apply_confirmed(node, file, true, Arc::new(|_| ())).await.expect("applies");
+}
+
+async fn apply_confirmed(
+    node: &Node,
+    file: &Definitions,
+    starts_empty: bool,
+    progress: OnProgress,
+) -> Result<DefinitionChanges, Error> {
+    let handle = node.definitions();
+    let revising = Revising { starts_empty, ..handle.revising(false).await? };
+    let apply = |intent, progress| {
+        handle.apply_revising((&tester()).into(), file.clone(), intent, revising, progress)
+    };
+    let plan = apply(Intent::Plan, progress.clone()).await?;
     assert!(!plan.changed_answers.is_empty());
-    node.definitions().apply_confirmed(&tester(), file, plan.catalog_version).await.expect("applies");
+    apply(Intent::ApplyConfirmed(plan.catalog_version), progress).await
 }
 
 async fn push(node: &Node, view: &str, lines: &str) -> Result<u64, Error> {
@@ -203,6 +220,69 @@ async fn a_version_that_started_empty_is_filled_once_with_the_rows_of_the_one_be
     // The state is the same after it was read back.
     let node = open_with(dir.path(), limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("the store opens");
     assert_eq!(value(&node, "s", "a").await, Some(2));
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_stays_out_of_use_until_its_fill_is_complete_also_after_a_restart() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = open(dir.path()).await;
+    load(&node, "counters", &line("a", 1)).await.expect("loads");
+    let wide = load(&node, "counters", &line("b", 1 << 40)).await.expect("loads");
+    let narrow = definitions(&json!({"features": [{"name": "value", "type": "int32"}]}));
+    let refused =
+        apply_confirmed(&node, &narrow, false, Arc::new(|_| ())).await.expect_err("a value is too large");
+    assert!(refused.to_string().contains("counters@v2 cannot be filled from counters@v1"), "{refused}");
+    node.shutdown().await.expect("stops");
+    drop(node);
+
+    let node = open_with(dir.path(), limits::CACHE_BYTES, limits::LOG_BYTES).await.expect("the store opens");
+    assert_eq!(load(&node, "counters", &line("a", 2)).await.expect("loads").view, "counters@v1");
+    assert_eq!((value(&node, "s", "a").await, node.catalog().services().count()), (Some(2), 1));
+
+    let history = node.catalog().views().next().expect("defined").history;
+    let wide =
+        node.meta().read().load_committed_at(history, wide.commit_time).map(|(id, _)| id).expect("is loaded");
+    let request = WithdrawRequest { rows: WithdrawnRows::Load(wide), reason: "too large".into() };
+    node.writes().withdraw(&tester(), &request).await.expect("withdraws");
+    assert!(apply_confirmed(&node, &narrow, false, Arc::new(|_| ())).await.expect("goes on").applied);
+    assert_eq!(load(&node, "counters", &line("a", 3)).await.expect("loads").view, "counters@v2");
+    assert_eq!((node.catalog().views().count(), node.catalog().services().count()), (2, 2));
+    node.shutdown().await.expect("stops");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_row_is_lost_while_a_filled_version_takes_over() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = open(dir.path()).await;
+    push(&node, "counters", &line("first", 1)).await.expect("is written");
+    let name = "counters".parse().expect("a name");
+    let running = node.writes().pusher_named(&tester(), None, &name, &Reading::default()).expect("exists");
+
+    let ids: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();
+    let pushing = async {
+        for id in &ids {
+            // As a client does, it begins again if its version is no longer the one in use.
+            if let Err(error) = push(&node, "counters", &line(id, 1)).await {
+                assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+                push(&node, "counters", &line(id, 1)).await.expect("is written");
+            }
+        }
+    };
+    let file = without_label();
+    let ((), applied) = tokio::join!(pushing, apply_confirmed(&node, &file, false, Arc::new(|_| ())));
+    assert!(applied.expect("applies").applied);
+    for id in ids.iter().map(String::as_str).chain(["first"]) {
+        assert_eq!(
+            (value(&node, "s@v2", id).await, value(&node, "s@v1", id).await),
+            (Some(1), Some(1)),
+            "{id}"
+        );
+    }
+
+    let rows = running.prepare(InputRows::Ndjson(line("late", 1).into()), 0, None).await.expect("fits");
+    let refused = running.write(rows).await.err().expect("the new version would lack the row");
+    assert_eq!(refused.kind(), ErrorKind::Unavailable);
     node.shutdown().await.expect("stops");
 }
 

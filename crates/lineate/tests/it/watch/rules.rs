@@ -261,7 +261,8 @@ fn a_held_row_stays_if_a_copy_may_be_older_or_later() {
     let place = prepared();
     load(&place, &["50"]);
     load(&place, &["6"]);
-    apply(&place, &floats(10));
+    place.write("floats.yaml", &floats(10));
+    place.json("apply floats.yaml --yes --empty");
     place.json("fill sales");
     assert!(run(&place, "fill sales@v1 --from sales_held").error().1.contains("newest version"));
     assert_eq!(released(&place, &floats(100)), "6");
