@@ -123,7 +123,7 @@ fn a_new_version_is_filled_with_one_command_and_traced_to_the_files() {
     place.write("two.ndjson", &row(2));
     place.json("ingest v two.ndjson");
     change(&place, "{name: x, type: int64}", "{name: x, type: int64}, {name: y, type: string}", &[]).text();
-    change(&place, "event_time: ts", "event_time: ts, created_time: told", &["--yes", "--empty"]).text();
+    change(&place, "event_time: ts", "event_time: ts, created_time: told", &["--yes"]).text();
     assert_eq!(value(&place, "s"), Value::Null);
     let filled = place.json("fill v");
     let source = &filled["sources"][0];

@@ -330,26 +330,15 @@ pub(super) fn fill_after_rename(not_in_file: &OtherViews<'_>, view: &ViewDefinit
     ))
 }
 
-/// Says that `apply` fills a version, and what the copies lack.
-pub(super) fn filled_before_use(from: &ViewDefinition, view: &ViewDefinition) -> Phrase {
-    let filled = format!("{view} gets the rows of {from} before it answers or takes writes");
-    let named_column = |view: &ViewDefinition| view.known_when().filter(|_| view.known_after().is_none());
-    match named_column(view).filter(|_| named_column(from).is_none()) {
-        Some(created) => phrase!(
-            "{filled}; they have no `{created}`, so if the files have it, apply this with {empty} and ingest them again";
-            empty = Action::option_empty()
-        ),
-        None => filled.into(),
-    }
+/// The created time of a view, if that is a column of the data and no delay.
+pub(super) fn named_created_time(view: &ViewDefinition) -> Option<&Name> {
+    view.written_created_time().filter(|_| view.known_after().is_none())
 }
 
 /// If a view gets a column with created times, says what that means for rows that are copied from the version before it.
 pub(super) fn times_of_filled_rows(present: &ViewDefinition, view: &ViewDefinition) -> String {
-    if view.known_after().is_some() {
-        return String::new();
-    }
-    let is_new = present.created_time.is_none();
-    let Some(created) = view.written_created_time().filter(|_| is_new) else { return String::new() };
+    let is_new = named_created_time(present).is_none();
+    let Some(created) = named_created_time(view).filter(|_| is_new) else { return String::new() };
     format!(
         ", which have no `{created}` and count as known only from when they were written; if the files have it, ingest them \
          again instead"

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lineate_types::{Hash, HistoryId, Name, Revision, TimestampUs, ViewDefinition};
+use lineate_types::{Hash, HistoryId, Name, Revision, TimestampUs, ViewDefinition, Zone};
 
 use super::{ChangeKind, Planner, view_change::never_filled};
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
     catalog::{
         FillStage, VersionFill, authored, check_events,
         faults::Effect,
+        history::named_created_time,
         is_source,
         watches::{DefinedWatch, Watch},
     },
@@ -53,13 +54,9 @@ impl Planner<'_> {
         if self.revising.starts_empty || !can_wait || !self.in_file.contains_key(&view.name) {
             return None;
         }
-        // If the event time comes from another column, the stored times can mean something else.
-        let time_in_data = |view: &ViewDefinition| {
-            view.source_of(&view.event_time).unwrap_or(view.event_time.as_str()).to_owned()
-        };
         self.answering(&view.name).filter(|from| {
             is_source(from, view)
-                && time_in_data(from) == time_in_data(view)
+                && has_times_for(from, view)
                 && check_events(from, view).is_ok()
                 && never_filled(&[*from], view).is_none()
         })
@@ -131,4 +128,16 @@ impl Planner<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// Whether the rows of a version have the times that a new one takes from the data. Otherwise only the files have them, and copies would
+/// make `ingest` skip those.
+fn has_times_for(from: &ViewDefinition, view: &ViewDefinition) -> bool {
+    let in_data =
+        |view: &ViewDefinition, column: &Name| view.source_of(column).unwrap_or(column.as_str()).to_owned();
+    let created = |view: &ViewDefinition| named_created_time(view).map(|column| in_data(view, column));
+    // A date begins at another instant in another zone, so a new delay would end too early or too late.
+    (Zone::of(from) == Zone::of(view) || from.known_when() == view.known_when())
+        && in_data(from, &from.event_time) == in_data(view, &view.event_time)
+        && (created(view).is_none() || created(from) == created(view))
 }

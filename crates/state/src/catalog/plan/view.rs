@@ -124,7 +124,7 @@ impl Planner<'_> {
             view.identity = aggregates::identity(authored.identity.as_ref(), &view)?;
             if let Some(from) = self.origin_of_fill(&view) {
                 lacks_rows = false;
-                breaks.insert(0, history::filled_before_use(from, &view));
+                breaks.insert(0, phrase!("{view} gets the rows of {from} before it answers or takes writes"));
             } else {
                 let (how, fill) = self.way_to_rows(&present, &view);
                 next_step = fill;
