@@ -119,7 +119,7 @@ class Windows:
     def _is_admitted(self, row: int, time_us: int, mode: str) -> bool:
         created, commit = self._created_us[row], self._commit_us[row]
         if mode == "served":
-            return bool(commit <= time_us) and self._is_admitted(row, time_us, self._view.default_mode)
+            return bool(commit <= time_us) and self._is_admitted(row, time_us, "known")
         return mode == "event" or bool((commit if created is None else created) <= time_us)
 
     def _evaluate(self, expression: str) -> pa.ChunkedArray:

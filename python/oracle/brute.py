@@ -3,10 +3,10 @@
 A row is a candidate at time T if its keys are equal, field by field, and
     event_time <= T; commit_time <= S; with a time to live L also event_time >= T - L;
     mode `known`: created_time <= T, a null one counting as the commit time;
-    mode `served`: as the view's default mode, and commit_time <= T.
+    mode `served`: as `known`, which is the default, and commit_time <= T.
 The winner has the greatest (event_time, created_time, commit_time, ordinal); a winner that is a
 tombstone, no candidate, or a null key give nothing. Python's integers have no end, so `T - L` needs no care.
-A null created_time ranks as the commit time.
+A null created_time ranks as the commit time. A view that names none takes the event time.
 If the view has an `identity`, a tombstone deletes only its own event: the winner is the greatest of the other events.
 """
 
@@ -71,7 +71,7 @@ def _is_candidate(view: View, event, created, commit, time_us, mode: str, snapsh
     if mode == "served":
         if commit > time_us:
             return False
-        mode = view.default_mode
+        mode = "known"
     if mode == "known":
         return (commit if created is None else created) <= time_us
     return True

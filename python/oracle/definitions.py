@@ -79,10 +79,6 @@ class View:
     """The view that it aggregates, if it does."""
     time_zone: str = "UTC"
 
-    @property
-    def default_mode(self) -> str:
-        return "known" if self.created_time else "event"
-
 
 @dataclass(frozen=True)
 class Use:

@@ -92,10 +92,8 @@ def _conform(view: View, table: pa.Table) -> pa.Table:
             raise InputError(f"view `{view.name}` needs a column `{name}`; the file has {', '.join(table.column_names)}")
     columns = {key.name: key_column(table[key.name], key.type, f"{view.name}.{key.name}") for key in view.keys}
     columns["__event"] = micros(table[view.event_time], view.event_time, view.naive_utc)
-    nothing = pa.chunked_array([pa.nulls(table.num_rows, pa.int64())])
-    columns["__created"] = (
-        micros(table[view.created_time], view.created_time, view.naive_utc) if view.created_time else nothing
-    )
+    created_time = view.created_time or view.event_time
+    columns["__created"] = micros(table[created_time], created_time, view.naive_utc)
     deleted = table[TOMBSTONE] if TOMBSTONE in table.column_names else pa.nulls(table.num_rows, pa.bool_())
     columns[TOMBSTONE] = pc.fill_null(deleted, False)
     for feature in view.features:

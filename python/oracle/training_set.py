@@ -52,7 +52,7 @@ def training_set(
     def look_up(view: View, keys: list[pa.Array], times_us: pa.Array, mode: str) -> Features:
         named = zip(keys, view.keys, strict=True)
         keys = [_one(key_column(pa.chunked_array([values]), key.type, key.name)) for values, key in named]
-        view_mode = view.default_mode if mode == "default" else mode
+        view_mode = "known" if mode == "default" else mode
         log = log_of(view.events or view)
         if view.events:
             return Windows(view, log, keys, times_us.to_pylist(), view_mode, snapshot_us).feature

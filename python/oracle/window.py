@@ -49,7 +49,7 @@ def _query(view: View, names: list[str], mode: str, snapshot_us: int | None) -> 
     fresh = "true" if view.ttl_us is None else f"event::HUGEINT >= label_us::HUGEINT - {view.ttl_us}"
     return f"""
         WITH ranked AS (
-            SELECT *, {_visible(view, mode)} AS visible,
+            SELECT *, {_visible(mode)} AS visible,
                    row_number() OVER (ORDER BY event, coalesce(created, commit), commit, ordinal) AS rank
             FROM log_rows {snapshot}
         ), timeline AS (
@@ -70,9 +70,9 @@ def _query(view: View, names: list[str], mode: str, snapshot_us: int | None) -> 
     """
 
 
-def _visible(view: View, mode: str) -> str:
+def _visible(mode: str) -> str:
     times = ["event"]
-    if mode == "known" or (mode == "served" and view.default_mode == "known"):
+    if mode != "event":
         times.append("coalesce(created, commit)")
     if mode == "served":
         times.append("commit")

@@ -11,6 +11,7 @@ from store_model.operations import (
     ChoosePast,
     Compare,
     Erase,
+    GoLive,
     Join,
     Load,
     Push,
@@ -42,7 +43,7 @@ def test_kept_and_restated_changes_equal_the_model(times: str) -> None:
         Push("pay", [order(1, 21), order(2, 12)]),
         Push("pay", [order(2, 12)]),
         Push("pay", [order(1, 31), order(1, 32, created=-2), order(2, 22, created=-2)]),
-        Load("pay", [order(4, 44)], None),
+        Load("pay", [order(4, 44)], None, "restate"),
         COMPARE,
         ChoosePast("pay", "keep"),
         Load("pay", [order(2, None, deleted=True), order(2, 52, time=-5), order(4, 54)], None),
@@ -57,9 +58,31 @@ def test_kept_and_restated_changes_equal_the_model(times: str) -> None:
     run = replay(operations, times)
 
     assert {"dated", "repeated", "left out"} <= effects(run, Push).keys()
-    assert ("cannot restate" if times == "delayed" else "restated") in effects(run, Push)
+    assert "restated" in effects(run, Push)
     assert {"restated", "superseded a dated row", "dated"} <= effects(run, Load).keys()
     assert "released" in effects(run, Release)
+
+
+@pytest.mark.parametrize(
+    "times", ["dated", *(pytest.param(name, marks=pytest.mark.long) for name in ("undated", "delayed"))]
+)
+def test_live_rows_equal_the_model(times: str) -> None:
+    operations = [
+        Load("pay", [order(card, 10 + card) for card in (1, 2)], None),
+        GoLive("pay"),
+        Load("pay", [order(1, 21, created=-2), order(3, 13), order(2, 22, time=-3, created=-2, pid="b")], None),
+        Push("pay", [order(1, 11), order(2, None, time=-3, created=-2, pid="b", deleted=True)]),
+        COMPARE,
+        Restart(kill=True),
+        Withdraw(3, "pay"),
+        COMPARE,
+        Verify(),
+    ]
+
+    run = replay(operations, times)
+
+    # Only a stated created time tells an old row from a change back.
+    assert ("left out" in effects(run, Push)) == (times == "dated")
 
 
 def test_a_held_row_with_a_later_time_outranks_a_passing_change() -> None:

@@ -11,7 +11,8 @@
 - `migrations`: the fill that copies events to a new history.
 - `mirrors`: the operations on a mirrored folder. `replays`: those that read a source again.
 - `topics`: upserts, tombstones and the changes of Debezium.
-- `dating`: from when a written row counts. `corrections`: follows a write with that rule. `delays`: what readers date.
+- `dating`: from when a written row counts. `corrections`: follows a write with that rule.
+- `computed`: what a withdrawal makes again.
 - `gates`: evaluations and promotions. `skew`: what a monitor measures. `upgrades`: stores of the last release.
 - `ageing`: sweeps, and training sets without rows. `periods`: the event times that readers and writes have.
 - `shares`: a second project that reads shared features. `timeless`: a table without times.
@@ -19,5 +20,5 @@
 - `runs`: drawing, replaying and shrinking sequences.
 
 The server tells the model only what cannot be predicted: the times of its clock, the names of versions and records, and
-the rows that a backfill, a mirror or a replay has chosen to write.
+the rows that a backfill, a repeated fill, a mirror or a replay has chosen to write.
 """

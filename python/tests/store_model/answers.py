@@ -55,7 +55,7 @@ class Point:
     snapshot: int = NEWEST
 
     def sees(self, row) -> bool:
-        """Whether a refresh is visible, or a row that is no late change."""
+        """Whether a refresh or a row is visible."""
         horizon = min(self.snapshot, self.time) if self.mode == "served" else self.snapshot
         # Without a column of created times, only the explicit mode `known` waits for the commit.
         known = row.commit if self.mode == "known" and row.known == -inf else row.known
@@ -124,37 +124,23 @@ def history(view, snapshot: int = NEWEST) -> list:
     return [row for row in view.history.rows if row.commit <= snapshot < row.withdrawn]
 
 
-def is_streamed_undated(view, row) -> bool:
-    """Whether a row was pushed or came from a source, and has the delay of its view. Revision 5 ignores that."""
-    return view.shape.has_delay and view.shape.revision >= 6 and row.is_streamed and row.created == row.delayed
-
-
-def is_late_change(view, row, point: Point) -> bool:
-    """Whether a row counts from its commit despite a delay: a correction or deletion that was streamed without a time.
-
-    The first write of an event keeps the delay, unless it only deletes.
-    """
-    if not is_streamed_undated(view, row):
-        return False
-    stored = replace(point, mode="event")
-    event = event_of(view.shape, row)
-    same = [one for one in view.history.rows if event_of(view.shape, one) == event and stored.sees(one)]
-    corrects = any(one.commit < row.commit for one in same)
-    return corrects or all(one.deleted for one in same if one.commit == row.commit)
-
-
 def visible(view, point: Point, rows: list) -> list:
     """Those of some rows of a view that a point sees, the greatest last."""
-    seen = filter(point.sees, rows)
-    if view.shape.has_delay and point.mode != "event":
-        seen = [row for row in seen if row.commit <= point.time or not is_late_change(view, row, point)]
-    return sorted(seen, key=lambda row: rank(view.shape, row))
+    return sorted(filter(point.sees, rows), key=lambda row: rank(view.shape, row))
 
 
 def winner(view, card: int | None, point: Point):
     """The greatest row of a key, if it has any. It can be a deletion, or have expired."""
     rows = visible(view, point, [row for row in view.history.rows if row.card == card])
     return rows[-1] if rows else None
+
+
+def remaining(view, card: int | None, point: Point):
+    """The winner. If that deletes an event, the latest event that is not deleted takes its place."""
+    row = winner(view, card, point)
+    if row and row.deleted and view.shape.revision >= 8 and view.shape.identity in ("id", "time"):
+        return max(events(view, point, "card", card), key=lambda one: rank(view.shape, one), default=row)
+    return row
 
 
 def ttl_us(view) -> float:
@@ -169,7 +155,7 @@ def has_expired(view, row, point: Point) -> bool:
 
 def latest(view, card: int | None, point: Point):
     """The row of a key, `ABSENT` or `EXPIRED`."""
-    row = winner(view, card, point)
+    row = remaining(view, card, point)
     if row is None or row.deleted:
         return ABSENT
     return EXPIRED if has_expired(view, row, point) else row

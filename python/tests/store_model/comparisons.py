@@ -4,6 +4,7 @@ import contextlib
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
 from itertools import cycle, product
 from math import inf
@@ -15,7 +16,7 @@ from lineate import _parts
 from lineate._times import from_us, to_us
 from lineate.flight import Stream
 
-from . import answers, delays, periods
+from . import answers, periods
 from .answers import ABSENT, EXPIRED, Point, Target, TimeSplit
 from .definitions import CARDS, INPUTS, SHOPS, TARGET_DAYS, WRITTEN, idea, keys_of
 from .model import Row, Service, SetInParts, TrainingSet, View
@@ -98,11 +99,18 @@ def shown(view: View, rows: list[Row], *, as_history: bool = False) -> list[dict
     """Rows of the model, with the columns of a table."""
     return [
         {"card": row.card, "time": row.time}
-        | ({view.shape.created_name: row.created} if view.shape.has_created else {})
+        | ({view.shape.known_name: row.created} if view.shape.is_dated else {})
+        | ({"created": row.stated} if view.shape.has_stated_column else {})
         | {name: row.values.get(feature) for feature, (name, _) in view.shape.features().items()}
         | ({"__deleted": row.deleted, "__commit_time": row.commit} if as_history else {})
         for row in rows
     ]
+
+
+def exported(view: View) -> list[Row]:
+    """The rows of a download. They state their commit, since an empty time would stand for that of a new load."""
+    rows = answers.history(view)
+    return [replace(row, created=row.known) for row in rows] if view.shape.can_be_live else rows
 
 
 def present_lookups(session: Session) -> int:
@@ -151,8 +159,7 @@ def exports(session: Session, random: Random) -> None:
     for name in WRITTEN:
         view = random.choice(session.model.versions[name])
         found = session.store.history(view.reference).to_arrow()
-        rows = [delays.stated(view, row) for row in answers.history(view)]
-        expect_table("export", view.reference, found, shown(view, rows, as_history=True))
+        expect_table("export", view.reference, found, shown(view, exported(view), as_history=True))
 
 
 def held_rows(session: Session, random: Random) -> None:
@@ -432,11 +439,10 @@ def table(session: Session, view: View, suffix: str, point: Point) -> None:
         columns, values = f"card, {feature}", answers.derived(view, point)
         rows = [{"card": card, feature: value} for card, value in values.items() if value != EXPIRED]
     elif suffix == "__history":
-        dated = [delays.in_delta_table(view, row, point.snapshot) for row in answers.history(view, point.snapshot)]
-        rows = shown(view, dated, as_history=True)
+        rows = shown(view, answers.history(view, point.snapshot), as_history=True)
     else:
         counting = answers.events(view, point) if suffix else answers.current(view, point)
-        rows = shown(view, [delays.in_delta_table(view, row, point.snapshot) for row in counting])
+        rows = shown(view, counting)
     statement = f'SELECT {columns} FROM "{view.reference}{suffix}"'
     if point.snapshot != answers.NEWEST:
         statement += f" FOR SYSTEM_TIME AS OF '{from_us(point.snapshot).isoformat()}'"

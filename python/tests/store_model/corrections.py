@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache, partial
 
-from . import answers, delays
+from . import answers
 from .comparisons import _query, expect, rows_of
 from .dating import Dating
 from .model import History, Row, View
@@ -23,12 +23,12 @@ def write(
     has_unique_ids, is_file = model.rules[name].unique_ids, any(row.is_of_file for row in rows)
 
     def dating(view: View, table: str) -> Dating:
-        sent = cache(partial(_time_of_sending, session, table, view.shape.created_name, commit))
+        sent = cache(partial(_time_of_sending, session, table, view.shape.known_name, commit))
         return Dating(view, held, commit, sent, restates, has_unique_ids, is_file, effects)
 
-    is_dated = model.view(name).shape.has_created and not session.is_earlier_release
+    is_dated = model.view(name).shape.is_dated and not session.is_earlier_release
     histories = model.write(name, rows, commit, dating if is_dated else None)
-    for view in model.receivers(name) if is_dated and (has_unique_ids or model.view(name).shape.has_delay) else []:
+    for view in model.receivers(name) if is_dated and (has_unique_ids or model.view(name).shape.is_delayed) else []:
         _take_further_rows(session, view, commit)
     return histories, effects + list(effects_of_versions(model.view(name), commit))
 
@@ -37,7 +37,7 @@ def _take_further_rows(session: Session, view: View, commit: int) -> None:
     """The server may repeat a row at further times, or delete a moved event again. That must change no event."""
     exported = session.rows_of_commit(view, rows_of(session.store.history(view.reference).to_arrow()), commit)
     own = [row for row in view.history.rows if row.commit == commit]
-    expected = Counter(_cells(delays.stated(view, row)) for row in own)
+    expected = Counter(map(_cells, own))
     further = []
     for row in exported:
         expected[_cells(row)] -= 1
@@ -67,8 +67,6 @@ def _time_of_sending(session: Session, table: str, column: str, commit: int, mar
     times = {row["created"] for row in stored if row["__commit_time"] == commit and row["created"]}
     latest = min(commit + MILLISECOND_US, session.now())
     marked = {time for time in times if session.settled < time <= latest and time % MILLISECOND_US == mark}
-    # Queries show the commit for a row that readers date.
-    marked = marked - {commit} or marked
     expect("dating", f"the times of sending among {times} in {table}, for the commit {commit}", len(marked), 1)
     (time,) = marked
     session.name_time(f"sent{session.operation} to {table} with {mark}", time)

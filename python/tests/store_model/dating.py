@@ -8,7 +8,7 @@ from functools import partial
 from itertools import takewhile
 from math import inf
 
-from . import answers, delays
+from . import answers
 from .definitions import DAY_US
 from .model import Row, View
 
@@ -46,6 +46,8 @@ class Dating:
 
     def stored(self, rows: list[Row]) -> list[Row]:
         """The rows that the store keeps for those of the write, in their order."""
+        if any(row.is_live for row in rows):
+            return self._arriving(rows)
         events: dict[tuple, list[Row]] = {}
         for row in rows:
             events.setdefault(self._name(row), []).append(row)
@@ -58,6 +60,21 @@ class Dating:
             for time, next_stated in zip(times, [*times[1:], None], strict=True):
                 stored += self._take_tied([row for row in of_event if stated[row] == time], versions, next_stated, last)
         return sorted(stored, key=lambda row: row.ordinal)
+
+    def _arriving(self, rows: list[Row]) -> list[Row]:
+        """Live rows get no time. One is left out if a version of its event has stated a later one."""
+        if not self.view.shape.has_stated_column:
+            return rows
+        stored = answers.history(self.view)
+
+        def is_old(row: Row) -> bool:
+            times = [one.stated or one.known for one in stored if self._name(one) == self._name(row)]
+            times += [one.stated for one in rows if one.stated and self._name(one) == self._name(row)]
+            return bool(row.stated) and max(times) > row.stated
+
+        kept = [row for row in rows if not is_old(row)]
+        self.effects += ["left out"] * (len(rows) - len(kept)) + ["arrived"] * len(kept)
+        return kept
 
     def stored_as_held(self, held: list[Row], passed: list[Row]) -> list[Row]:
         """The same for the held rows of the write. Among them, a deletion stands for a row that overwrites one."""
@@ -94,7 +111,7 @@ class Dating:
         return None if row.deleted else {name: row.values.get(name) for name in self.view.shape.features()}
 
     def _has_delay(self, row: Row) -> bool:
-        return self.view.shape.has_delay and row.created == row.delayed
+        return self.view.shape.is_delayed and row.created == self.view.shape.delayed(row.time)
 
     def _stated_times(self, rows: list[Row], versions: list[Version]) -> dict[Row, float]:
         """A row with the delay comes first, unless it ends the write with new values for a stored event."""
@@ -105,7 +122,7 @@ class Dating:
         return stated
 
     def _mark(self, time: int | None) -> int | None:
-        marks = MARKS if self.view.shape.has_delay else (DATED_MARK,)
+        marks = MARKS if self.view.shape.is_delayed else (DATED_MARK,)
         return time % 1000 if time and time % 1000 in marks and time > self.commit - DAY_US else None
 
     def _versions(self, row: Row) -> list[Version]:
@@ -117,8 +134,7 @@ class Dating:
             is_held = one in self.held
             if one.withdrawn < inf or (is_held and one.deleted):
                 continue
-            # Readers date a pushed deletion that is the first row of its event.
-            known = (one if is_held or not one.deleted else delays.stated(self.view, one)).created or one.commit
+            known = one.created or one.commit
             mark = DELAY_MARK if self._has_delay(one) else None if one is first else self._mark(one.created)
             versions.append(Version(one.time, known, self._values(one), mark, is_held))
         return sorted(versions, key=lambda version: version.known)

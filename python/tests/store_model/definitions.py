@@ -47,7 +47,7 @@ RATINGS = {"a": 12.5, "b": 4.9, "c": 7}
 GOOD_RATING = 5
 IS_RATED_WELL = f"('{json.dumps(RATINGS)}' ->> pid) > {GOOD_RATING}"
 DELAY_DAYS = 1
-LATEST_REVISION = 7
+LATEST_REVISION = 8
 LOCAL_ZONE = "+06:00" if 6 <= time.gmtime().tm_hour < 18 else "-06:00"
 """It is after noon there, so the day does not change between the origin of a run and its start."""
 TOPIC = "changes"
@@ -60,6 +60,7 @@ class Shape:
     """The definition of `limits` or `pay`, without its rules."""
 
     has_created: bool
+    """Whether the definition states a created time."""
     has_extra: bool
     identity: str | None = None
     """`id` stands for `[pid]`, `time` for `[]`, and `row` for itself."""
@@ -83,13 +84,42 @@ class Shape:
     """That of the view and of all that read it. It is 5 if release 0.13 has defined them."""
 
     @property
+    def can_be_live(self) -> bool:
+        return self.revision >= 8
+
+    @property
+    def is_dated(self) -> bool:
+        """Whether its rows have a created time. Since revision 8, the default is a delay of zero."""
+        return self.has_created or self.can_be_live
+
+    @property
+    def is_delayed(self) -> bool:
+        """Whether it has a stated delay, or the default one."""
+        return self.has_delay or (self.is_dated and not self.has_created)
+
+    @property
+    def has_stated_column(self) -> bool:
+        """Whether it keeps what rows have stated in `created`, beside the time from which they count."""
+        return self.can_be_live and not self.is_delayed
+
+    @property
     def created_name(self) -> str:
+        """The column in which written rows state their created time."""
         return "known_at" if self.has_delay else "created"
+
+    @property
+    def known_name(self) -> str:
+        """The column with the time from which a stored row counts."""
+        return "known_at" if self.can_be_live else self.created_name
+
+    def delayed(self, event_time: int) -> int | None:
+        """The created time that its delay gives a row."""
+        return event_time + DELAY_DAYS * DAY_US * self.has_delay if self.is_delayed else None
 
     @property
     def ranks_undated_by_commit(self) -> bool:
         """Whether a row without a created time ranks by its commit time. If not, it loses to all that have one."""
-        return self.has_created and (self.revision >= 6 or self.identity is not None)
+        return self.is_dated and (self.revision >= 6 or self.identity is not None)
 
     def features(self) -> dict[str, tuple[str, str]]:
         """The name and type of each feature, by the name that it always has in the model."""
@@ -107,6 +137,8 @@ class Rules:
     reject_from: int = 1000
     past: str | None = None
     unique_ids: bool = False
+    counts_from: str = "own_time"
+    """Random rows would make a view live at once, and so leave the dating of history untested."""
 
 
 def embedding(amount: int | None) -> list[float] | None:
@@ -168,8 +200,9 @@ def document(
     views.append({"name": "habits", "entity": "card", "events": "pay", "aggregates": habits(shapes["pay"])})
     if shapes["pay"].has_groups:
         views.append({"name": "groups", "entity": "card", "events": "pay", "aggregates": groups(shapes["pay"])})
-    views.append({"name": "profile", "entity": "card", "sql": sql["profile"]})
-    views.append({"name": "grade", "entity": "card", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d"})
+    derived = {"entity": "card"} | ({"counts_from": "own_time"} if shapes["pay"].can_be_live else {})
+    views.append({"name": "profile", "sql": sql["profile"], **derived})
+    views.append({"name": "grade", "sql": sql["grade"], "ttl": f"{GRADE_TTL_DAYS}d", **derived})
     services = [name for name, read in SERVICES.items() if "shop" in keys or "by_shop" not in read]
     return {
         "project": "bank",
@@ -251,6 +284,8 @@ def _written(name: str, shape: Shape, before: Shape, rules: Rules) -> dict:
         view["created_time"] = f"time + {DELAY_DAYS}d" if shape.has_delay else "created"
     if shape.has_local_days:
         view["files"] = {"time_zone": LOCAL_ZONE}
+    if shape.can_be_live:
+        view["counts_from"] = rules.counts_from
     if rules.past:
         view["past"] = rules.past
     if rules.unique_ids:

@@ -8,7 +8,7 @@ from random import Random
 
 import lineate
 
-from . import answers, delays
+from . import answers
 from .answers import Point
 from .comparisons import expect
 from .model import Model, Row, View
@@ -78,10 +78,10 @@ def _copies(source: View, own: list[Row]) -> list[Row]:
     copies = []
     for row in sorted(answers.history(source), key=lambda row: answers.rank(source.shape, row)):
         event = answers.event_of(source.shape, row)
-        created = (delays.stated(source, row).created or row.commit) if source.shape.has_created else None
+        created = (row.created or row.commit) if source.shape.is_dated else None
         if created and event in last:
             created = max(created, last[event].created + (_stored_order(row) < _stored_order(last[event].original)))
-        last[event] = replace(row, created=created, original=row, is_filled=True, is_streamed=False)
+        last[event] = replace(row, created=created, original=row, is_filled=True, is_streamed=False, is_live=False)
         if (row.card, row.time, row.commit) not in arrived:
             incomplete.add(event)
         if event in incomplete:

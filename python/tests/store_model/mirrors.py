@@ -148,7 +148,7 @@ def _check_change(model: Model, view: View, old: Row, new: Row, in_file: Row | N
     if _values(view, old) == _values(view, new):
         raise Difference("mirror", old, "written again", "unchanged")
     has_advanced = in_file and in_file.created == new.created and new.known > old.known
-    if view.shape.has_created and not has_advanced and new.known < model.watch.unchanged_until:
+    if view.shape.is_dated and not has_advanced and new.known < model.watch.unchanged_until:
         raise Difference("mirrored past", new, f"known at {new.known}", f"made after {model.watch.unchanged_until}")
 
 

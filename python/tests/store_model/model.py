@@ -8,13 +8,13 @@ from dataclasses import dataclass, field, replace
 from itertools import product
 from math import inf
 
-from . import answers, delays, periods
-from .definitions import DAY_US, DELAY_DAYS, INPUTS, OF_LIST, OF_MAP, SERVICES, WRITTEN, Rules, Shape, queries
+from . import answers, periods
+from .definitions import INPUTS, OF_LIST, OF_MAP, SERVICES, WRITTEN, Rules, Shape, queries
 
 
 @dataclass(eq=False)
 class Row:
-    """A row or a deletion. `known` is when the default mode begins to see it, unless it is a late change."""
+    """A row or a deletion. `known` is when the default mode begins to see it."""
 
     card: int
     time: int
@@ -36,11 +36,10 @@ class Row:
     """Whether it is held, and a later row of its write with the same times has passed the rules."""
     message: tuple[int, int] | None = None
     """The operation that has written its file, and its position there."""
-
-    @property
-    def delayed(self) -> int:
-        """The created time that a delay gives it."""
-        return self.time + DELAY_DAYS * DAY_US
+    stated: int | None = None
+    """The created time in the data. `created` is what the store has made of it."""
+    is_live: bool = False
+    """Whether it counts from its arrival, unless its created time is still ahead."""
 
     @property
     def unreleased(self) -> Row:
@@ -120,8 +119,10 @@ class View:
         values = {feature: row.values.get(feature) for feature in self.shape.features()}
         if self.shape.is_extra_nested and "nested" in row.values:
             values["extra"] = row.values["nested"]
-        created = row.created or (row.delayed if self.shape.has_delay else None)
-        known = (created or commit) if self.shape.has_created else -inf
+        created = row.created or self.shape.delayed(row.time)
+        if row.is_live and created and created <= commit:
+            created = None
+        known = (created or commit) if self.shape.is_dated else -inf
         return replace(row, values=values, created=created, commit=commit, ordinal=ordinal, known=known)
 
 
@@ -460,6 +461,9 @@ class Model:
         used = [view for view in earlier if view.history.rows or view.history.had_rows]
         return [newest] + [view for view in used if view.history in read]
 
+    def is_live(self, name: str) -> bool:
+        return self.rules[name].counts_from == "arrival"
+
     def verdict(self, name: str, row: Row) -> str:
         """What happens to a new row: `ambiguous`, `erased`, `rejected`, `held` or `written`."""
         shape = self.view(name).shape
@@ -477,6 +481,7 @@ class Model:
     def write(self, name: str, rows: list[Row], commit: int, dating: Callable | None = None) -> list[History]:
         """Loads or pushes rows, and returns the histories that they are for. `dating` gives a `Dating` for a table."""
         receivers, newest = self.receivers(name), self.view(name)
+        rows = [replace(row, is_live=self.is_live(name)) for row in rows]
 
         def stored(view: View, verdict: str) -> list[Row]:
             numbered = [(ordinal, row) for ordinal, row in enumerate(rows) if self.verdict(name, row) == verdict]
@@ -498,37 +503,25 @@ class Model:
         history = self.view(source.name).history
         present = history.rows + [row for row in history.held if row.is_filled]
         newest = self.view(source.name)
-        corrections = [row for row in answers.history(newest) if delays.corrects_before_fill(newest, source, row)]
 
         def is_missing(row: Row) -> bool:
             created = (row.created, self._created_of_copy(source, row))
-            if newest.shape.has_delay and newest.shape.revision >= 6 and row.is_streamed:
+            if newest.shape.is_delayed and newest.shape.revision >= 6 and row.is_streamed:
                 # One write can date a correction differently in each version.
                 place = (row.card, row.time, row.commit)
                 twins = [one for one in history.rows if (one.card, one.time, one.commit) == place]
-                created += tuple(one.created for one in twins if one.created != one.delayed)
+                created += tuple(one.created for one in twins if one.created != newest.shape.delayed(one.time))
             same = [one for one in present if (one.card, one.time) == (row.card, row.time) and one.created in created]
-            pushed = [one for one in corrections if (one.card, one.time) == (row.card, row.time)]
-            if pushed and row.commit < pushed[0].commit:
-                same = [one for one in same if one not in pushed]
             commits = [one.commit for one in same if one.withdrawn == inf]
             if row.is_filled:
                 return not commits and row.original not in history.rows
             return all(commit < row.commit for commit in commits)
 
-        return list(filter(is_missing, answers.history(source))) + corrections
+        return list(filter(is_missing, answers.history(source)))
 
     def _created_of_copy(self, source: View, row: Row) -> int | None:
         """The created time with which a filled or released row keeps its rank, and counts from the same time."""
-        if not source.shape.has_delay:
-            return row.known if source.shape.ranks_undated_by_commit else row.created
-        if row in self.view(source.name).history.rows:
-            return row.commit
-        if row not in source.history.held:
-            return delays.stated(source, row).created
-        views = self.histories(source.name)
-        held = [one for view in views for one in view.history.held if one.withdrawn == inf and not one.deleted]
-        return delays.released_at(source, row, [one for view in views for one in answers.history(view)], held)
+        return row.known if source.shape.ranks_undated_by_commit else row.created
 
     def copy(self, source: View, rows: list[Row], commit: int, *, is_filled: bool) -> None:
         """Writes filled or released rows to the newest version."""
@@ -536,7 +529,7 @@ class Model:
         view = self.view(name)
         for ordinal, row in enumerate(rows):
             created = self._created_of_copy(source, row)
-            copied = replace(row, created=created, original=row, is_filled=is_filled, is_streamed=False)
+            copied = replace(row, created=created, original=row, is_filled=is_filled, is_streamed=False, is_live=False)
             target = view.history.held if self.verdict(name, row) == "held" else view.history.rows
             target.append(view.stored(copied, commit, ordinal))
 
@@ -569,7 +562,7 @@ class Model:
 
     def is_unanswerable(self, views: list[View], point: answers.Point) -> bool:
         """Whether mode `known` would miss the rows that stayed after the withdrawal of a file."""
-        undated = {view.history for view in views if view.shape and not view.shape.has_created}
+        undated = {view.history for view in views if view.shape and not view.shape.is_dated}
         ended = [write for write in self.withdrawn if write.withdrawn <= point.snapshot]
         gone = {one for write in ended for one in (write, *write.rewritten)}
         return point.mode == "known" and any(
@@ -635,11 +628,6 @@ class Model:
         def is_replaced(held: Row) -> bool:
             version = answers.event_of(shape, held), held.created
             same = [row for row in written if (answers.event_of(shape, row), row.unreleased.created) == version]
-            if shape.has_delay:
-                # With the time of its commit, it would also overtake the rows that were created up to then.
-                created = self._created_of_copy(source, held)
-                of_event = [row for row in written if answers.event_of(shape, row) == version[0]]
-                same += [row for row in of_event if held.created < row.unreleased.created <= created]
             if held.is_overwritten or any(row.commit == held.commit and row.ordinal > held.ordinal for row in same):
                 return True
             return any(place > _place_of(held, same) for place in _places(same))

@@ -19,7 +19,7 @@ from lineate import _push, _wire
 from lineate._times import from_us
 from program import Lineate
 
-from . import answers, claims, comparisons, corrections, delays, experiments, gates, serving
+from . import answers, claims, comparisons, corrections, experiments, gates, serving
 from .comparisons import Difference, expect
 from .definitions import CARDS, INPUTS, SHOPS, WRITTEN
 from .model import Reading, SetInParts, View, Write
@@ -30,7 +30,6 @@ REFUSALS = {
     "rejected": "`possible`",
     "ambiguous": "which event",
     "mirrored": "only that source writes",
-    "cannot restate": "restate",
 }
 """The verdicts that refuse a whole write, and what its error says."""
 NAMED = ("named a set with its model", "named the model of a query", "named the model of a view", "spared others")
@@ -67,9 +66,7 @@ class Push:
         def push(table):
             return _pushed(session, self.view, table, self.past), ""
 
-        # In a view with a delay, a push cannot restate, and the view's setting only concerns loads.
-        has_delay = session.model.view(self.view).shape.has_delay
-        past = self.past or (None if has_delay else session.model.rules[self.view].past)
+        past = self.past or session.model.rules[self.view].past
         yield from _write(session, "push", self.view, self.rows, push, restates=past == "restate")
 
 
@@ -115,7 +112,7 @@ class Load:
         if any(replaced in replay.rewritten for replay in model.writes + model.withdrawn):
             replaced = None
         past = None if replaced else self.past
-        restates = bool(replaced) or (past or model.rules[self.view].past) != "keep"
+        restates = bool(replaced) or (past or model.rules[self.view].past) == "restate"
 
         def load(table):
             # The metadata makes it another file than any that was loaded before.
@@ -272,11 +269,24 @@ class ChoosePast:
 
     def run(self, session):
         model = session.model
-        if model.view(self.view).shape.has_created:
+        if model.view(self.view).shape.is_dated:
             unique_ids = self.unique_ids or model.rules[self.view].unique_ids
             model.rules[self.view] = replace(model.rules[self.view], past=self.past, unique_ids=unique_ids)
             session.define(model.shapes(), model.shapes())
             yield "chosen"
+
+
+@operation(0, "chosen")
+class GoLive:
+    """From now on, the rows of a view count from their arrival. They must neither restate nor be dated ahead."""
+
+    view: str
+
+    def run(self, session):
+        model = session.model
+        model.rules[self.view] = replace(model.rules[self.view], counts_from="arrival")
+        session.define(model.shapes(), model.shapes())
+        yield "chosen"
 
 
 @operation(6, "added", "removed", "renamed", "widened", "ttl", "second key", "undone", "returned to a history")
@@ -357,26 +367,20 @@ class Fill:
         model = session.model
         earlier = model.histories("limits")[-2::-1]
         sources = earlier if self.age is None else earlier[self.age : self.age + 1]
-        newest = model.view("limits")
-        may_fail = any(self.rejects(model, answers.history(one)) or delays.refuses_fill(newest, one) for one in sources)
-        may_fail = may_fail or any(delays.holds_corrected_copy(model, one) for one in sources)
+        may_fail = any(self.rejects(model, answers.history(one)) for one in sources)
         if self.age is None and sources and not may_fail:
             yield from self.fill(session, sources, None)
             return
         # An error does not say when the histories before it were committed, so each gets its own request.
         for source in sources:
-            causes = {
-                REFUSALS["rejected"]: self.rejects(model, model.missing(source)),
-                "reach earlier labels": delays.refuses_fill(newest, source),
-                "that a rule holds": delays.holds_corrected_copy(model, source),
-            }
+            is_rejected = self.rejects(model, model.missing(source))
             try:
                 yield from self.fill(session, [source], source.reference)
             except lineate.InvalidError as error:
-                if not any(applies and words in str(error) for words, applies in causes.items()):
+                if not (is_rejected and REFUSALS["rejected"] in str(error)):
                     raise
             else:
-                expect("refusals", f"the fill from {source.reference}", False, any(causes.values()))
+                expect("refusals", f"the fill from {source.reference}", False, is_rejected)
 
     @staticmethod
     def rejects(model, rows):
@@ -502,8 +506,10 @@ class Refresh:
         expect("refresh", "further refreshes", reports, [])
 
 
-@operation(5, "replaced", "repeated")
+@operation(5, "repeated")
 class RefreshOutdated:
+    """Only a replay leaves it refreshes to replace, since a withdrawal does that itself."""
+
     @classmethod
     def draw(cls, session, random):
         return cls() if any(write.kind == "refresh" for write in session.model.writes) else None
@@ -605,8 +611,7 @@ class ExportDelta:
         view, path = session.model.view(self.view), session.directory / f"{session.data_dir}-{self.view}"
         session.server.client.json("export", f"bank/{self.view}", "--as", "delta", "--output", path)
         files = [pq.read_table(file).drop_columns("__ordinal") for file in DeltaTable(path).file_uris()]
-        dated = [delays.in_delta_table(view, row) for row in answers.history(view)]
-        rows = comparisons.shown(view, dated, as_history=True)
+        rows = comparisons.shown(view, answers.history(view), as_history=True)
         comparisons.expect_table("Delta table", self.view, pa.concat_tables(files or [pa.table({})]), rows)
         if rows:
             yield "exported"
@@ -905,7 +910,7 @@ def _draw_rows(session: Session, random: Random, name: str) -> list[dict]:
 
 def _draw_past(session: Session, name: str, rows: list[dict]) -> str | None:
     """The `past` of a request. It follows from the rows, and so takes no number from the sequence of a seed."""
-    can_choose = session.model.view(name).shape.has_created and not session.is_earlier_release
+    can_choose = session.model.view(name).shape.is_dated and not session.is_earlier_release
     return Random(str(rows)).choice([None, None, "keep", "restate"]) if can_choose else None
 
 
@@ -923,8 +928,6 @@ def _write(session: Session, kind: str, name: str, cells: list[dict], send, *, r
     rows = [replace(session.row(name, one), is_streamed=kind == "push") for one in cells]
     verdicts = [model.verdict(name, row) for row in rows]
     refusals = [verdict for verdict in verdicts if verdict in REFUSALS] + ["mirrored"] * model.is_mirrored(name)
-    if restates and kind == "push" and view.shape.has_delay:
-        refusals.append("cannot restate")
     try:
         commit, record = send(session.table(name, rows))
     except lineate.InvalidError as error:

@@ -87,8 +87,9 @@ def _used_rows(prediction: Prediction, column: str) -> list[tuple[str, Row]]:
     views, entity, point = prediction.service.views, prediction.entity, _point(prediction)
 
     def winner(name: str, card: int) -> list[tuple[str, Row]]:
-        row = answers.winner(views[name], card, point)
-        return [(name, row)] if row and not answers.has_expired(views[name], row, point) else []
+        """A deletion, and the event that takes its place."""
+        rows = dict.fromkeys(find(views[name], card, point) for find in (answers.winner, answers.remaining))
+        return [(name, row) for row in rows if row and not answers.has_expired(views[name], row, point)]
 
     def events(key: str, covers) -> list[tuple[str, Row]]:
         return [("pay", row) for row in answers.versions(views["pay"], point, key, entity[key]) if covers(row.time)]

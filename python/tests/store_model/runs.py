@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from random import Random
 
-from . import ageing, comparisons, drift, leaks, mirrors, shares, timeless, topics
+from . import ageing, comparisons, computed, drift, leaks, mirrors, shares, timeless, topics
 from .ageing import OF_AGEING, OF_TIMERS
 from .all_loads import ReplaceAll  # noqa: F401 (a seed must draw the same, whichever tests are imported)
 from .backfills import FillEvents
@@ -27,6 +27,7 @@ from .operations import (
     Correct,
     Diff,
     Erase,
+    GoLive,
     Join,
     Load,
     Promote,
@@ -56,7 +57,7 @@ AT_THE_END = (Diff,) * 4 + (Rehash,) * 2
 """Those that look back over a whole run."""
 OF_DECISIONS = (RecallChanged, WithdrawFile)
 """Those whose effects have their fixed sequences in `test_store_model_decisions.py`."""
-OF_PAST = (ChoosePast, Admit)
+OF_PAST = (ChoosePast, GoLive, Admit)
 """Those that change what later writes do. A fixed sequence has their effects, too."""
 SOURCES_FROM = 1000
 """Most seeds from this one on have a source, and all end with a retention. The fixed seeds are below it, since each
@@ -327,7 +328,8 @@ def _run(setup: Setup, operations: Callable[[Session], Iterable[Numbered]]) -> R
                 for number, operation in operations(session):
                     run.operations.append((number, operation))
                     session.operation = number
-                    effects = [*operation.run(session), *mirrors.follow(session), *topics.follow(session)]
+                    effects = [*operation.run(session), *computed.follow(session)]
+                    effects += [*mirrors.follow(session), *topics.follow(session)]
                     run.effects.update((type(operation).__name__, effect) for effect in effects)
                     if not isinstance(operation, OF_PREDICTIONS + OF_PARTS + AFTER_PARTS + leaks.OF_LEAKS):
                         session.settled = comparisons.present_lookups(session)

@@ -127,7 +127,8 @@ class Session:
         path = self.directory / "bank.yaml"
         definitions = document(shapes, before, self.model.rules, self.model.profile_table, self.setup.source)
         path.write_text(json.dumps(definitions))
-        self.store.apply(path, yes=True, upgrade=upgrade, quiet=True)
+        # Fills are operations of their own, so that writes can come before them.
+        self.store.apply(path, yes=True, upgrade=upgrade, empty=not upgrade, quiet=True)
         references = [name.removeprefix("bank/") for name in self.store.views() + self.store.services()]
         self.model.define(shapes, {reference.partition("@")[0]: reference for reference in references})
 
@@ -155,7 +156,8 @@ class Session:
         created = self.micros(cells.get("created")) if self.model.view(view).shape.has_created else None
         values = {feature: cells.get(feature) for feature in ("pid", "shop", "amount", "extra")}
         values["emb"] = embedding(values["amount"])
-        return Row(cells["card"], self.micros(cells["time"]), created, values, cells.get("deleted", False))
+        is_deleted = cells.get("deleted", False)
+        return Row(cells["card"], self.micros(cells["time"]), created, values, is_deleted, stated=created)
 
     def cells(self, row: Row) -> dict:
         """The inverse of `row`, but never a deletion."""
@@ -182,7 +184,10 @@ class Session:
         rows = []
         for ordinal, cells in enumerate(one for one in exported if one["__commit_time"] == commit):
             values = {feature: cells[name] for feature, (name, _) in view.shape.features().items()}
-            row = Row(cells["card"], cells["time"], cells.get(view.shape.created_name), values, cells["__deleted"])
+            # A download states the commit in place of an empty time.
+            created = cells.get(view.shape.known_name)
+            row = Row(cells["card"], cells["time"], None if created == commit else created, values, cells["__deleted"])
+            row.stated, row.is_live = cells.get("created"), created == commit
             if self.time(row.time) is None:
                 self.name_time(f"compared{self.operation}", row.time)
             rows.append(view.stored(row, commit, ordinal))

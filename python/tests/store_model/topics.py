@@ -35,7 +35,10 @@ class SendChanges:
         return cls([_brief(row | {"created": None, "deleted": random.random() < 0.25 or None}) for row in rows])
 
     def run(self, session: Session) -> Iterator[str]:
-        view = session.model.view(session.model.watch.view)
+        view, is_paused = session.model.view(session.model.watch.view), session.model.watch.is_paused
+        # No upsert is dated before the time up to which its source had read, so that must not pass `made`.
+        if not is_paused:
+            session.store.pause_source(view.name)
         for cells in self.rows:
             made = _next_millisecond(session)
             row = replace(session.row(view.name, cells), created=made, is_streamed=True)
@@ -48,6 +51,8 @@ class SendChanges:
             if before or not row.deleted:
                 _send(session, Change(key, made, before, None if row.deleted else row))
         expect("topic", "the messages that were not sent", session.producer.flush(DEADLINE_S), 0)
+        if not is_paused:
+            session.store.resume_source(view.name)
         yield from ()
 
 
@@ -153,8 +158,8 @@ def _effect(model: Model, change: Change, rows: list[Row]) -> str:
 def _new_commits(session: Session) -> dict[int, int]:
     """The commit time for each created time of the rows since the last operation."""
     tables = [f"{session.model.watch.view}{suffix}__history" for suffix in ("", "_held")]
-    found = rows_of(_query(session, " UNION ALL ".join(f"SELECT created, __commit_time FROM {one}" for one in tables)))
-    return {row["created"]: row["__commit_time"] for row in found if row["__commit_time"] > session.settled}
+    found = rows_of(_query(session, " UNION ALL ".join(f"SELECT known_at, __commit_time FROM {one}" for one in tables)))
+    return {row["known_at"]: row["__commit_time"] for row in found if row["__commit_time"] > session.settled}
 
 
 def _next_millisecond(session: Session) -> int:

@@ -37,8 +37,8 @@ class Upgrade:
 class UpgradeStore:
     """Opens the store of release 0.13 with this program, and then upgrades its definitions. Rows are pushed in between.
 
-    The earlier versions keep the rules of revision 5, and the new ones read the same rows by the latest rules. No other
-    operation knows two revisions at once, so only `Verify` can follow.
+    The earlier versions keep the rules of revision 5, and the new ones get copies of their rows, whose created times
+    the model does not know. No other operation knows two revisions at once, so only `Verify` can follow.
     """
 
     seed: int
@@ -70,7 +70,7 @@ class UpgradeStore:
                 model.view(name).history = earlier.views[name].history
         for service in (earlier, model.newest_services()["both"]):
             comparisons._lookup(session, service)
-            for mode in ("event", "known"):
+            for mode in ("event", "known") if service is earlier else ("event",):
                 comparisons.training_set(session, random, service, mode, has_target=False)
         for stored in random.choices(model.training_sets, k=5):
             comparisons.stored_training_set(session, stored)

@@ -46,7 +46,7 @@ class WriteFile:
         for position, row in enumerate(rows):
             row.message = session.operation, position
             row.values["nested"] = 100 + (row.values["extra"] or 0.0)
-        rows = rows if self.has_created else [replace(row, created=None) for row in rows]
+        rows = rows if self.has_created else [replace(row, created=None, stated=None) for row in rows]
         # No two files have the same time, so their order is certain.
         modified = session.micros(self.modified) + (0 if isinstance(self.modified, str) else session.operation)
         session.name_time(f"modified{session.operation}", modified)
@@ -180,12 +180,13 @@ def _follow(session: Session):
 def _files_by_load(session: Session, files: list[WatchedFile]) -> list[list[WatchedFile]]:
     """After a file that states a later time than the delay, one with rows that have the delay begins a load."""
     shapes = [view.shape for view in session.model.receivers(session.model.watch.view)]
-    is_dated = any(shape.has_delay and shape.revision >= 6 and shape.identity != "row" for shape in shapes)
-    if session.is_earlier_release or not is_dated:
+    delayed = [shape for shape in shapes if shape.has_delay and shape.revision >= 6 and shape.identity != "row"]
+    if session.is_earlier_release or not delayed:
         return [files]
     groups, has_stated = [[]], False
     for file in files:
-        lags = [(row.created or row.delayed) - row.delayed for row in file.rows if not file.is_broken]
+        lags = [row.created - delayed[0].delayed(row.time) if row.created else 0 for row in file.rows]
+        lags = [] if file.is_broken else lags
         if has_stated and 0 in lags:
             groups.append([])
             has_stated = False

@@ -12,7 +12,7 @@ from random import Random
 
 import lineate
 
-from . import answers, claims, comparisons, delays, experiments
+from . import answers, claims, comparisons, experiments
 from .answers import Point
 from .comparisons import expect
 from .decisions import RecallChanged
@@ -68,7 +68,7 @@ class WithdrawFile:
 
         # The server must have the model's copies, and these must act like their originals.
         for view, rows in zip(views, wanted, strict=True):
-            exported = comparisons.shown(view, [delays.stated(view, row) for row in answers.history(view)])
+            exported = comparisons.shown(view, comparisons.exported(view))
             found = session.store.history(view.reference).to_arrow().drop_columns(["__deleted", "__commit_time"])
             comparisons.expect_table("withdrawn file", view.reference, found, exported)
             _expect_same_past(view, replace(view, history=History(rows)))
@@ -92,7 +92,7 @@ def _copy(view: View, kept: list[Row], commit: int) -> Iterator[str]:
     for effect, rows in (("kept rows", view.history.rows), ("kept held rows", view.history.held)):
         copies = []
         for row in (row for row in rows if row in kept):
-            created = (row.created or row.commit) if view.shape.has_created else None
+            created = (row.created or row.commit) if view.shape.is_dated else None
             known = created or row.known
             copies.append(replace(row, created=created, known=known, commit=commit, is_streamed=False))
         rows.extend(copies)
@@ -120,7 +120,7 @@ def _has_tie(model: Model, write: Write, kept: list[Row]) -> bool:
         if (row.card, row.time) != (other.card, other.time) or other.withdrawn < inf or other in kept:
             return False
         if other.commit <= row.commit:
-            return shape.has_delay and other.commit < row.commit
-        return shape.has_delay or row.known == other.known or row in held or other in held
+            return shape.is_delayed and other.commit < row.commit
+        return shape.is_delayed or row.known == other.known or row in held or other in held
 
     return any(ties(row, other) for row, other in product(kept, experiments.rows_of(model, write.view)))

@@ -1,0 +1,81 @@
+"""What a withdrawal makes again before it returns: the fills and backfills, and then the refreshes.
+
+The server says which loads it has replaced. The model computes each new refresh itself, and takes over the copies.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from . import answers, experiments
+from .comparisons import Difference, _query, expect, rows_of
+from .definitions import INPUTS, WRITTEN
+from .model import Row, View
+from .session import Session
+
+
+def follow(session: Session) -> Iterator[str]:
+    """Follows every operation. Yields the effects."""
+    withdrawals = [write.withdrawn for write in session.model.withdrawn if write.withdrawn > session.settled]
+    if session.is_earlier_release or not withdrawals:
+        return
+    loads = rows_of(_query(session, "SELECT * FROM system.loads WHERE project = 'bank' ORDER BY load"))
+    withdrawn_at = {load["record"]: load["withdrawn"] for load in loads if load["withdrawn"]}
+    known = {write.commit for write in session.model.writes + session.model.withdrawn}
+    new = [load for load in loads if load["committed"] > min(withdrawals) and load["committed"] not in known]
+
+    for write in [write for write in session.model.writes if write.kind == "fill" and write.record in withdrawn_at]:
+        session.model.withdraw(write, withdrawn_at[write.record])
+        session.changed_at(write.withdrawn)
+        yield "withdrew a fill"
+    for load in (load for load in new if load["view"] in WRITTEN):
+        _take_copies(session, load)
+        yield "filled again"
+
+    # A refresh can come with further loads of tombstones. Its own load is the first of its commit.
+    records = {load["committed"]: load["record"] for load in reversed(new)}
+    for view in (view for name in INPUTS for view in session.model.histories(name)):
+        yield from _replace_refreshes(session, view, withdrawn_at, records)
+
+
+def _take_copies(session: Session, load: dict) -> None:
+    """Each row of a repeated fill or backfill must be the copy of one that is not withdrawn."""
+    model, name, commit = session.model, load["view"], load["committed"]
+    written = next(view for view in model.versions[name] if view.reference == f"{name}@v{load['view_version']}")
+    view = next(one for one in model.histories(name) if one.history is written.history)
+    counting = [row for one in model.histories(name) for row in answers.history(one)]
+
+    def copies(exported: list[dict]) -> Iterator[Row]:
+        for copy in session.rows_of_commit(view, exported, commit):
+            if not (originals := [row for row in counting if _cells(row) == _cells(copy)]):
+                raise Difference("repeated fill", copy, "copied", "withdrawn, or never written")
+            yield replace(copy, original=originals[-1], is_filled=True)
+
+    view.history.rows += copies(rows_of(session.store.history(view.reference).to_arrow()))
+    if view is model.view(name):
+        view.history.held += copies(rows_of(_query(session, f"SELECT * FROM {name}_held__history WHERE NOT __deleted")))
+    session.wrote("fill", name, commit, load["record"], [view.history])
+    session.changed_at(commit)
+
+
+def _cells(row: Row) -> tuple:
+    return row.card, row.time, row.deleted, row.values.get("pid"), row.values["amount"]
+
+
+def _replace_refreshes(
+    session: Session, view: View, withdrawn_at: dict[str, int], records: dict[int, str]
+) -> Iterator[str]:
+    """One commit withdraws a refresh and stores its replacement, which counts from the same time."""
+    model = session.model
+    for old in sorted(answers.history(view), key=lambda one: (one.time, one.known)):
+        write = next(one for one in model.writes if one.commit == old.commit)
+        where = f"{view.reference} at {session.time(old.time)}"
+        if not (commit := withdrawn_at.get(write.record)):
+            expect("withdrawal", f"whether {where} may stay", True, not experiments.must_be_replaced(model, view, old))
+            continue
+        expect("withdrawal", f"whether {where} may go", True, model.may_be_replaced(view, old))
+        new = model.refresh(view, old.time, old.known, commit)
+        session.wrote("refresh", view.name, commit, records[commit], [view.history])
+        model.withdraw(write, commit)
+        model.moments.append(commit)
+        if new.result != old.result:
+            yield "replaced a refresh"
