@@ -177,6 +177,10 @@ def test_a_backfill_follows_the_withdrawal_of_its_rows(store):
     assert store.withdraw(wrong, yes=True).computed == {}
     assert events() == [(1, 5, 7, None), (2, 2, 20, 200)]
 
+    # A new training set still leads to the files of the first load, the tips and the fees, and to its labels.
+    training = store.training_set([KEYS | {"event_timestamp": TIME + pd.Timedelta(days=1)}], "of_undone")
+    assert sum(node.kind == "source" for node in store.trace(training).nodes) == 4
+
 
 def test_a_lookup_gets_the_latest_event_that_is_not_deleted(store):
     def amounts() -> list[int | None]:

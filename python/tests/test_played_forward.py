@@ -22,9 +22,10 @@ HOUR = timedelta(hours=1)
 
 def define(store: ln.Store, *summed: str) -> None:
     """Applies one service with all patterns. `summed` are the columns of payments that it adds up."""
-    days = ln.View("days", CARD, {"spent": "int64"}, event_time="date", created_time="date + 1d", identity=[])
+    # These two views never become live. So labels can be dates, and the monitor has late rows to find.
+    days = ln.View("days", CARD, {"spent": "int64"}, "date", "date + 1d", identity=[], counts_from="own_time")
     week = ln.Aggregates("week", CARD, days, {"spent": ln.Sum("spent", over=["1d", "7d"], step="1d")})
-    orders = ln.View("orders", CARD, {"day": "int64"}, event_time="ts")
+    orders = ln.View("orders", CARD, {"day": "int64"}, event_time="ts", counts_from="own_time")
     columns = dict.fromkeys(["id", "shop", *summed], "int64")
     payments = ln.View("payments", CARD, columns, event_time="ts", created_time="ts + 1m", identity=["id"])
     sums = {column: ln.Sum(column, over="7d") for column in summed}
