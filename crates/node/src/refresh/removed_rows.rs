@@ -7,7 +7,7 @@ use std::{cell::OnceCell, ops::RangeInclusive};
 use lineate_replica::Replica;
 use lineate_segment::segment::TimeRange;
 use lineate_state::rows::OldRowsRemoval;
-use lineate_types::{Action, DurationUs, Phrase, TimestampUs, ViewDefinition, phrase};
+use lineate_types::{DurationUs, Phrase, TimestampUs, ViewDefinition, phrase};
 
 use super::{
     steps::{KnownFrom, Step, StepCause},
