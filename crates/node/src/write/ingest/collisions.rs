@@ -22,7 +22,7 @@ impl Loading<'_> {
         let cancellation = self.cancellation.clone();
         let loaded_view = view.clone();
         let segments = segments.to_vec();
-        let may_move = matches!(self.route, LoadRoute::Request(_) | LoadRoute::WatchedFiles)
+        let may_move = matches!(self.route, LoadRoute::Request { .. } | LoadRoute::WatchedFiles)
             && !replica.meta().catalog().has_unique_ids(view);
         let (repeats, has_moved) = spawn_blocking(move || {
             let repeats = distant_repeats(&replica, &loaded_view, &segments, &cancellation);

@@ -26,7 +26,7 @@ use lineate_types::{
 };
 use tokio::task::spawn_blocking;
 
-use super::{Files, LoadedRows, Sources, files::notice_of_untimed, sources::Source};
+use super::{Files, LoadedRows, Sources, files::notice_of_untimed, sources::Source, timing::LoadedTimes};
 use crate::{
     Error, Result,
     api::{FilledValues, LoadWithOptions, OnProgress, Progress},
@@ -227,8 +227,10 @@ impl ValueFill {
         };
         let (files, progress) = (&self.sources.files, &self.progress);
         let files = Files { view: &view, intake: &intake, steps: None, files, progress, cancellation };
+        // The copies keep the times of their originals, so no row of the files can be late.
+        let mut times = LoadedTimes::new(self.replica.commands.now(), false);
         let (WrittenRows { segments, lease, .. }, _, mut rows) =
-            files.write(LoadWriter::new(&self.replica, &view, policy).without_copies())?;
+            files.write(LoadWriter::new(&self.replica, &view, policy).without_copies(), &mut times)?;
         if segments.iter().any(|segment| segment.tombstones > 0) {
             let why = phrase!(
                 "values cannot delete rows; remove `__deleted`, and load deletions with {ingest}";
