@@ -92,7 +92,7 @@ impl SourceWriter<'_> {
                 .map_or(change.made_at, |time| time.max(change.made_at));
             let rank =
                 Rank { event_time, created_time: Some(created), commit_time: TimestampUs::MAX, ordinal: 0 };
-            versions.push(StoredVersion { rank, values, is_withdrawn: false, is_held: false });
+            versions.push(StoredVersion { rank, stated: None, values, is_withdrawn: false, is_held: false });
         }
         Ok(false)
     }
@@ -110,5 +110,7 @@ fn made_at(version: &StoredVersion, view: &ViewDefinition) -> Option<TimestampUs
     if view.known_after().is_some() {
         return None;
     }
-    version.rank.created_time.map(|time| TimestampUs(time.0.div_euclid(1_000).saturating_mul(1_000)))
+    // The created time of a live row is empty.
+    let made_at = version.rank.created_time.or(version.stated);
+    made_at.map(|time| TimestampUs(time.0.div_euclid(1_000).saturating_mul(1_000)))
 }

@@ -380,7 +380,7 @@ fn of_writers(moved: &MovedWrites, is_filled: bool, has_rows: impl Fn(HistoryId)
         }
     };
     // A push goes on with a version that was filled.
-    let running = Some(running).filter(|_| has_rows(*from_history) && !is_filled);
+    let running = (has_rows(*from_history) && !is_filled).then_some(running);
     running.into_iter().chain(also.iter().map(of_version)).collect()
 }
 
