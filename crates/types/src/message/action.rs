@@ -99,9 +99,6 @@ actions! {
         option_from() => "--from VIEW";
         refresh(view) => "lineate refresh <view>";
         refresh_at(view) => "lineate refresh <view> --at TIME";
-        refresh_for(view, time) => "lineate refresh <view> --at <time>";
-        refresh_again(view, time) => "lineate refresh <view> --at <time> --again";
-        refresh_outdated_of(view) => "lineate refresh <view> --outdated";
         refresh_outdated() => "lineate refresh --outdated";
         refresh_outdated_in(project) => "lineate refresh --outdated --project <project>";
         option_at() => "--at";
