@@ -4,6 +4,7 @@ import random
 import re
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -454,6 +455,48 @@ def test_a_live_refresh_has_the_rows_that_came_after_its_time_and_counts_from_it
     assert [values(shared, "night", at=at, mode="known") for at in (before, after)] == [[1], [11]]
     assert [one.at for one in shared.refresh_outdated("night")] == [midnight]
     assert (values(shared, "night"), values(shared, "night", at=after, mode="known")) == ([111], [11])
+
+
+def test_a_backfill_gets_a_live_refresh_no_earlier_than_lookups_did(shared):
+    def pay(amount: int, at: datetime):
+        return shared.ingest("early", [{"card_id": 1, "paid_at": at, "amount": amount}])
+
+    def labels() -> list:
+        return [values(shared, "early", at=at, mode="known") for at in (before, after)]
+
+    events = lineate.View("early", CARD, {"amount": "int64"}, event_time="paid_at", counts_from="arrival")
+    sums = derived("early_sums", SPENT.format("early"))
+    twice = derived("early_twice", "SELECT card_id, 2 * spent AS twice FROM early_sums")
+    shared.apply(events, sums, twice, lineate.Service("early", [twice]), quiet=True)
+    pay(1, now())
+    shared.refresh("early_sums")
+    wrong = pay(9000, now())
+    morning = now()
+    noon = shared.get("early", {"card_id": 1}).as_of
+    pay(10, morning)
+    midnight = shared.get("early", {"card_id": 1}).as_of
+    before = now()
+    shared.refresh("early_sums", at=midnight)
+    after = now()
+
+    # The first of these also refreshes the sums for noon, which were never served.
+    for at in (noon, midnight):
+        shared.refresh("early_twice", at=at)
+    assert labels() == [[2], [18022]]
+    shared.withdraw(wrong, yes=True)
+    assert labels() == [[2], [22]]
+
+
+def test_a_refresh_that_runs_during_a_withdrawal_keeps_none_of_its_rows(shared):
+    chain(shared, "racing")
+    shared.ingest("racing", [paid(1, 1, 10)])
+    with ThreadPoolExecutor() as threads:
+        for number in (3, 5, 7):
+            wrong = shared.ingest("racing", [paid(1, number - 1, 9000)])
+            refreshing = threads.submit(shared.refresh, "racing_twice", at=day(number))
+            shared.withdraw(wrong, yes=True)
+            refreshing.result()
+            assert values(shared, "racing") == [20]
 
 
 def test_rows_follow_a_service_through_derived_views_until_it_is_retired(shared):

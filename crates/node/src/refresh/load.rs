@@ -139,7 +139,7 @@ impl RunningRefresh {
         let created = match known {
             KnownFrom::Commit => None,
             KnownFrom::EventTime if is_live => None,
-            KnownFrom::EventTime => Some(at),
+            KnownFrom::EventTime => Some(derivation.read_time().known_by),
             // Not null, which would rank below the created time of the rows that it replaces.
             KnownFrom::Now => {
                 // A read at the time of the snapshot may have been answered without it.

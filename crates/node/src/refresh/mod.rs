@@ -104,21 +104,6 @@ pub fn live_since(node: &Node, view: &ViewDefinition) -> Option<TimestampUs> {
     timing::live_from(node.replica(), view).filter(|from| *from != TimestampUs::MIN)
 }
 
-/// Whether a refresh of a project was made from rows that are withdrawn, and can be replaced. This needs no query engine.
-///
-/// # Errors
-/// This node does not lead, or a segment cannot be read.
-pub async fn has_withdrawn_inputs(node: &Node, project: &Name) -> Result<bool> {
-    let views = outdated::derived_views(node.meta().read().catalog(), project, None);
-    for view in views {
-        let (steps, _) = outdated::steps(node, view, Outdating::Withdrawals).await?;
-        if !steps.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 impl Refresher {
     /// Refreshes a derived view, and before that its derived inputs. Returns what was committed, in order.
     ///
@@ -199,6 +184,23 @@ impl Refresher {
             return Ok(Some(report));
         }
         skipped::predict_refusal(node, engine, view, period).await
+    }
+
+    /// Whether a refresh of a project was made from rows that are withdrawn, and can be replaced. This needs no query engine.
+    ///
+    /// # Errors
+    /// This node does not lead, or a segment cannot be read.
+    pub async fn has_withdrawn_inputs(&self, node: &Node, project: &Name) -> Result<bool> {
+        let views = outdated::derived_views(node.meta().read().catalog(), project, None);
+        for view in views {
+            // A running refresh may have read the rows before their withdrawal, and is only found after its commit.
+            drop(self.lock_of(view.history).lock_owned().await);
+            let (steps, _) = outdated::steps(node, view, Outdating::Withdrawals).await?;
+            if !steps.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Computes the refreshes of a project again that are outdated, inputs first. With a view, only those of the
@@ -306,13 +308,13 @@ impl Refreshing<'_> {
     ) -> Result<Vec<Notice>> {
         let RefreshContext { node, principal, .. } = self.context;
         progress(Progress { phase: "finding outdated refreshes", ..Progress::default() });
+        // This also waits for a running refresh, which may be outdated before its commit.
+        let alone = self.refresher.lock_of(view.history).lock_owned().await;
         let copied = match causes {
             Outdating::Withdrawals => 0,
-            Outdating::All => {
-                let _alone = self.refresher.lock_of(view.history).lock_owned().await;
-                foreign_tombstones::repair(node, principal, view).await?
-            }
+            Outdating::All => foreign_tombstones::repair(node, principal, view).await?,
         };
+        drop(alone);
         let (steps, mut notices) = outdated::steps(node, view.clone(), causes).await?;
         if copied > 0 {
             let message = format!(

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use lineate_node::{
     api::OnProgress,
-    refresh::{Outdating, RefreshContext, has_withdrawn_inputs},
+    refresh::{Outdating, RefreshContext},
     system,
 };
 use lineate_state::{
@@ -117,7 +117,7 @@ async fn repeat_refreshes(
     progress: &OnProgress,
 ) -> Result<Vec<Notice>> {
     // A build without SQL can withdraw all rows that no refresh has read.
-    if !has_withdrawn_inputs(app.node(), project).await? {
+    if !app.refreshes().refresher.has_withdrawn_inputs(app.node(), project).await? {
         return Ok(Vec::new());
     }
     let context = RefreshContext {
