@@ -182,6 +182,24 @@ def test_a_backfill_follows_the_withdrawal_of_its_rows(store):
     assert sum(node.kind == "source" for node in store.trace(training).nodes) == 4
 
 
+def test_a_fill_follows_a_withdrawal_and_keeps_later_corrections(store):
+    def apply(amount: str) -> None:
+        view = lineate.View("refilled", USER, {"n": "int64", "amount": amount}, event_time="ts", identity=["n"])
+        store.apply(view, yes=True, quiet=True)
+
+    def row(n: int, amount: int) -> dict:
+        return {"id": 1, "ts": TIME + pd.Timedelta(hours=n), "n": n, "amount": amount}
+
+    apply("int32")
+    store.ingest("refilled", [row(1, 10), row(2, 20)])
+    wrong = store.ingest("refilled", [row(3, 9000)])
+    apply("int64")
+    store.push("refilled", row(1, 11))
+    assert store.withdraw(wrong, yes=True).computed == {}
+    found = store.sql("SELECT amount FROM refilled__events ORDER BY n").to_arrow()
+    assert found["amount"].to_pylist() == [11, 20]
+
+
 def test_a_lookup_gets_the_latest_event_that_is_not_deleted(store):
     def amounts() -> list[int | None]:
         found = store.get("of_cancelled", KEYS)

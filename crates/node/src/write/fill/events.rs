@@ -232,13 +232,10 @@ impl<'a> EventFill<'a> {
                 continue;
             }
             // A row that the earlier version never had may repeat a missing one, or correct it.
-            let own = tied.own.get(id).map(Vec::as_slice).unwrap_or_default();
+            let mut own = tied.own.get(id).cloned().unwrap_or_default();
             let commits: BTreeSet<TimestampUs> = rows.iter().map(|row| row.commit_time).collect();
-            // One that counts from its commit stays above all copies, as it was above those that they replace.
-            let stays_above = |row: &Rank| row.created_time.is_none() && self.follows_replaced_fill(row);
-            if own.iter().any(|row| {
-                !commits.contains(&row.commit_time) && !self.is_earlier_copy(row) && !stays_above(row)
-            }) {
+            own.retain(|row| commits.contains(&row.commit_time) || !self.stays_above(row, rows));
+            if own.iter().any(|row| !commits.contains(&row.commit_time) && !self.is_earlier_copy(row)) {
                 return Err(self.overlap());
             }
             if id.is_none() || rows.len() == 1 {
@@ -248,7 +245,7 @@ impl<'a> EventFill<'a> {
             exceptions
                 .created
                 .extend(versions.iter().copied().filter(|(row, time)| *time != self.created_time(row)));
-            self.check_replaces(&versions, own)?;
+            self.check_replaces(&versions, &own)?;
 
             // Copies win ties, so the versions that follow a missing one are copied again.
             let following = versions.iter().map(|(row, _)| row).skip_while(|row| !self.is_missing(tied, row));
@@ -276,6 +273,12 @@ impl<'a> EventFill<'a> {
     /// Whether a row of the new version was written after a fill that this one replaces. It was then dated with the events of that fill.
     pub(super) fn follows_replaced_fill(&self, own: &Rank) -> bool {
         self.snapshot.replaced().spans().first().is_some_and(|fill| fill.first < own.commit_time)
+    }
+
+    /// Whether a row of the new version outranks the copies of all versions of its event, as it did those that they replace.
+    fn stays_above(&self, own: &Rank, versions: &[Rank]) -> bool {
+        let is_last = |created: TimestampUs| versions.iter().all(|row| self.created_time(row) < created);
+        self.follows_replaced_fill(own) && own.created_time.is_none_or(is_last)
     }
 
     /// Whether a fill has copied a row of the new version from the earlier one.
