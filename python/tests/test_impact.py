@@ -388,7 +388,8 @@ def test_recall_since_a_withdrawal_names_what_had_its_rows(server):
 def test_a_query_of_an_empty_version_has_read_no_pushes(server):
     p = Project(server, "emptied", [PLAIN % ("pay", "")], {})
     p.store.push("pay", [paid(1, 1, 5)])
-    p.store.apply(f"project: emptied\nviews: [{(PLAIN % ('pay', '')).replace('int64', 'float64')}]", yes=True)
+    wider = (PLAIN % ("pay", "")).replace("int64", "float64")
+    p.store.apply(f"project: emptied\nviews: [{wider}]", yes=True, empty=True)
     with p.store.run("empty", code="1") as run:
         run.inputs(p.store.sql("SELECT * FROM pay__history"))
         since = datetime.now(UTC)
@@ -754,7 +755,7 @@ def test_a_fill_that_has_held_rows_has_not_missed_their_release(server):
     load = p.load("pay", paid(1, 1, 1), paid(2, 2, 70))
     for limit, source in ((60, None), (100, "pay_held")):
         wider, services = (view % limit).replace("int64", "float64"), "[{name: s, features: [pay.amount]}]"
-        p.store.apply(f"project: retyped\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True)
+        p.store.apply(f"project: retyped\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True, empty=True)
         p.store.fill("pay", from_view=source)
     p.train("s", id=[1, 2])
     assert p.recall(load) == p.recall("view:pay") == (set(), set())
@@ -801,7 +802,7 @@ def test_a_trace_from_a_load_follows_all_loads_of_its_command(server):
     p.load("pay", paid(2, 1, 1))
     wider = (PLAIN % ("pay", rule)).replace("int64", "float64")
     services = "[{name: new, features: [pay.amount]}]"
-    p.store.apply(f"project: command\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True)
+    p.store.apply(f"project: command\nviews: [{wider}]\nservices: {services}", quiet=True, yes=True, empty=True)
     p.load("pay", paid(1, 1, 5), paid(1, 2, 500))
     p.train("old")
     p.train("new")
