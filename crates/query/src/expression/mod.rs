@@ -251,20 +251,20 @@ struct Computed {
 }
 
 impl Computed {
-    /// The expression as the latest revision reads it, to be compared with what an earlier one does.
-    fn in_latest_revision(&self) -> Result<Expr> {
-        let rules = Rules::of(Revision::LATEST);
+    /// The expression as the seventh revision or a later one reads it, to be compared with what one before these does.
+    fn without_needless_signs(&self, revision: Revision) -> Result<Expr> {
+        let rules = Rules::of(revision);
         let planned = corrections::without_needless_signs(planned(rules, &self.text, &self.schema)?)?;
         corrections::simplified(rules, engine(rules), planned, &self.schema)
     }
 
     /// Where an expression that the seventh revision has changed can have other values.
-    fn cases_of_seventh_revision(&self, latest: Option<&Expr>) -> &'static str {
+    fn cases_of_seventh_revision(&self, seventh: Option<&Expr>) -> &'static str {
         let text = self.text.to_lowercase();
-        match latest {
-            Some(latest) if corrections::has_length(latest) => "for the type of a length in a list",
+        match seventh {
+            Some(read) if corrections::has_length(read) => "for the type of a length in a list",
             Some(_) if text.contains("date_bin") => "for the bins of local times",
-            Some(latest) if corrections::follows_local_clock(latest) => "for days on which the clocks change",
+            Some(read) if corrections::follows_local_clock(read) => "for days on which the clocks change",
             _ => "for the last digit of a number that is compared or rounded",
         }
     }
@@ -298,10 +298,11 @@ impl Expression for Computed {
         let [first, fourth, fifth, sixth, seventh] =
             [Revision::FIRST, Revision::FOURTH, Revision::FIFTH, Revision::SIXTH, Revision::SEVENTH]
                 .map(read);
-        let latest = self.in_latest_revision().ok();
+        let [trimmed, latest] =
+            [Revision::SEVENTH, Revision::LATEST].map(|later| self.without_needless_signs(later).ok());
         let in_eighth = (seventh != read(Revision::EIGHTH)).then_some("for rare arguments of a function");
         let in_seventh =
-            (sixth != seventh && sixth != latest).then(|| self.cases_of_seventh_revision(latest.as_ref()));
+            (sixth != seventh && sixth != trimmed).then(|| self.cases_of_seventh_revision(trimmed.as_ref()));
         let in_sixth = (fifth != sixth).then_some("for comparisons of numbers in JSON or text");
         let in_fifth = (fourth != fifth).then_some("for the seconds of a duration or an interval");
         let in_fourth = match read(Revision::THIRD) != fourth {

@@ -183,6 +183,56 @@ async fn only_comparisons_of_numbers_in_texts_change_after_the_fifth_revision() 
 }
 
 #[tokio::test]
+async fn only_exact_arithmetic_lengths_and_local_days_change_in_the_seventh_revision() {
+    let columns = with_revision(&row().await.schema(), Revision::SIXTH);
+    for (sql, is_revised) in [
+        ("round(price * 0.5, 2)", true),
+        ("price - 19.98 = 0.01", true),
+        ("CAST(ceil(CAST(price * 5 - 90 AS DECIMAL(3, 2))) AS BIGINT)", true),
+        ("cardinality([price]) + 1", true),
+        ("hour(date_bin(INTERVAL '1 day', LOCAL))", true),
+        ("hour(LOCAL - INTERVAL '1 day')", true),
+        (
+            "hour(CAST(date_trunc('day', (t + INTERVAL '46 days') AT TIME ZONE 'Africa/Cairo') AS TIMESTAMP))",
+            true,
+        ),
+        ("price * 0.5", false),
+        ("price > 19.98", false),
+        ("round(price, 1)", false),
+        ("CASE WHEN price > 0 THEN 0.5 ELSE 1 END = 1", false),
+        ("round(CAST(price AS DOUBLE) * 0.5, 2)", false),
+        ("floor(CAST(price AS DOUBLE))", false),
+        ("cardinality([price])", false),
+        ("coalesce(cardinality([price]), 0) > 1", false),
+        ("3 / (coalesce(cardinality([price]), 0) + 1)", false),
+        ("hour(LOCAL - INTERVAL '1 hour')", false),
+        ("CAST(date_trunc('day', LOCAL) AS TIMESTAMP)", false),
+        ("date(t - INTERVAL '1 day')", false),
+    ] {
+        let sql = sql.replace("LOCAL", "(t AT TIME ZONE 'America/Denver')");
+        let changes = compile(&sql, &columns).expect(&sql).expression.review().changes;
+        assert_eq!(changes.iter().any(|(revision, _)| *revision == Revision::SEVENTH), is_revised, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn only_functions_with_rare_mistakes_change_after_the_seventh_revision() {
+    let columns = with_revision(&row().await.schema(), Revision::SEVENTH);
+    for (sql, is_revised) in [
+        ("regexp_instr(s, 'a(.)', 1, 2, '', 1)", true),
+        ("array_distance([x], [0])", true),
+        ("power(2, log(2, x))", true),
+        ("round(price * 0.5, 2)", false),
+        ("cardinality([price]) + 1", false),
+        ("x / nullif(id, 0)", false),
+        ("hour(t AT TIME ZONE 'America/Denver')", false),
+    ] {
+        let review = compile(sql, &columns).expect(sql).expression.review();
+        assert_eq!(review.difference_since(Revision::SEVENTH).is_some(), is_revised, "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn a_query_that_orders_fields_as_texts_gets_a_warning() {
     let engine = SessionContext::new();
     engine.register_batch("v", row().await).expect("a table");
