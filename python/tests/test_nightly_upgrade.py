@@ -86,6 +86,19 @@ def test_views_that_count_from_their_own_times_keep_them(store: lineate.Store) -
     assert trained(store, "model") == leaky
 
 
+def test_own_times_spare_a_view_the_copy_if_its_revision_can_follow_its_past(store: lineate.Store) -> None:
+    def stating(past: str) -> str:
+        settings = f"counts_from: own_time, past: {past}"
+        views = [line.replace("event_time", f"{settings}, event_time") for line in DEFINITIONS.splitlines()[6:8]]
+        return "\n".join(["project: shop", "views:", *views])
+
+    # Only `scores` has a created time.
+    assert [upgrade.split()[1] for upgrade in store.plan(stating("keep")).upgrades] == ["profile@v1"]
+    assert store.apply(stating("restate"), quiet=True).applied
+    profile = store.view("profile")
+    assert isinstance(profile, lineate.View) and (profile.counts_from, profile.past) == ("own_time", "restate")
+
+
 def test_the_export_upgrades_the_store_once(program: Lineate, tmp_path: Path) -> None:
     exported = tmp_path / "exported.yaml"
     exported.write_text(program.run("show", "--format", "yaml").stdout)

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use lineate_segment::versions::{RowOrder, has_late_changes, id_fields};
-use lineate_types::{Aggregate, CountsFrom, Name, Revision, ViewDefinition, Zone, prediction_log};
+use lineate_types::{Aggregate, CountsFrom, Name, Past, Revision, ViewDefinition, Zone, prediction_log};
 
 use super::{
     Reviewer, revised_queries,
@@ -126,9 +126,12 @@ fn late_rows<'v>(reviewer: Reviewer<'_>, view: &'v ViewDefinition) -> Option<Wro
     if view.computation.is_some() || view.is_timeless() || is_bookkeeping(view) {
         return None;
     }
-    // These two settings leave nothing to a default, so they mean the same in all revisions.
+    // These two settings leave nothing to a default, so they mean the same in all revisions. But only a created time can keep the past.
     let has_chosen = reviewer.catalog.counts_from_of(view) == Some(CountsFrom::OwnTime)
-        && reviewer.catalog.past_of(view).is_some();
+        && reviewer
+            .catalog
+            .past_of(view)
+            .is_some_and(|past| past == Past::Restate || view.created_time.is_some());
     (!has_chosen).then(|| all_features(view, "in which a row counts for labels from before it arrived"))
 }
 

@@ -60,8 +60,8 @@ impl Export<'_> {
     pub fn project_file(&self, project: &Name) -> Definitions {
         let catalog = self.catalog;
 
-        // Later versions come later, and replace the earlier ones.
-        let views = catalog.views().filter(|view| view.project == *project);
+        // Later versions come later, and replace the earlier ones. An unfilled one is not in use.
+        let views = catalog.views().filter(|view| view.project == *project && !catalog.is_unfilled(view.id));
         let views: BTreeMap<&Name, &ViewDefinition> = views.map(|view| (&view.name, view)).collect();
         let services = catalog.services().filter(|service| service.project == *project);
         let services: BTreeMap<&Name, &ServiceDefinition> =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use lineate_types::{Derived, DurationUs, EventIdentity, Name, NodeKind, ViewDefinition};
+use lineate_types::{Derived, DurationUs, EventIdentity, Name, NodeKind, Past, ViewDefinition};
 
 use super::{Annotations, Export, aggregates::authored_aggregates, is_implied};
 use crate::catalog::{
@@ -33,8 +33,10 @@ impl Export<'_> {
             name: name.clone(),
             entity: (!has_implied_entity).then(|| view.entity.clone()),
             event_time,
-            // A view keeps its `past` when it loses its created time, but a file cannot state one without the other.
-            past: view.created_time.as_ref().and(catalog.past_of(view)),
+            // A view keeps its `past` when it loses its created time, but a file can then only state `restate`.
+            past: catalog.past_of(view).filter(|past| {
+                view.created_time.is_some() || (*past == Past::Restate && !view.is_timeless())
+            }),
             counts_from: catalog.counts_from_of(view).filter(|_| !view.is_timeless()),
             created_time,
             ttl: text(view.ttl),
