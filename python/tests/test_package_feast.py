@@ -1,8 +1,10 @@
 """Feast: its repositories on a store, and as definitions."""
 
 import json
+import tarfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from types import SimpleNamespace
 
 import feast_packages
@@ -15,7 +17,7 @@ import pytest
 from lineate._client import Client
 from lineate._connection import Access
 from lineate.feast import sources, views
-from program import serving
+from program import ROOT, serving
 
 
 @pytest.mark.long
@@ -39,6 +41,20 @@ def test_feast_keeps_the_rules_that_a_view_was_given(place):
         views._apply(store, [lineate.View("v", entity, {"x": "int64", "y": "int64"})], [])
         after = store.view("v")
     assert (list(after.features), list(after.rules), after.fresh) == (["x", "y"], rules, before.fresh)
+
+
+def test_feast_goes_on_without_upgrading_a_view(place):
+    with tarfile.open(ROOT / "crates/lineate/tests/fixtures/revision-5.tar.gz") as archive:
+        archive.extractall(place.directory, filter="data")
+    with serving(place.directory) as server, lineate.connect(server.address, project="shop") as store:
+        profile = views.with_own_times(store.view("profile"))
+        new = views.with_own_times(lineate.View("new", profile.entity, {"x": "int64"}))
+        views._apply(store, [profile, new], [lineate.Service("tiers", ["profile.tier", "new.x"])])
+        # The corrected revision has tier 2.
+        assert store.get("tiers", {"id": 1})[0]["profile__tier"] == 1
+        with pytest.raises(lineate.ConflictError, match="profile@v1 has revision 5"):
+            views._apply(store, [replace(profile, ttl="30d")], [])
+        assert store._describe("view", "profile").view.version == 1
 
 
 def test_commands_of_feast_need_a_role_in_the_one_project_that_has_their_view(place):

@@ -164,14 +164,43 @@ def define_offline_copy(store: Store, view: View) -> View:
 
 
 def _apply(store: Store, views: list[View], services: list[Service]) -> None:
-    """Applies definitions. Views that change keep their rows."""
-    # `feast apply` has no question that could be answered. Only views of revision 5 or earlier can need an upgrade.
-    definitions = [*as_stored(store, views, prefers_keys=True), *services]
+    """Applies definitions. Views that change keep their rows.
+
+    An upgrade can change lookups, so it is left to the user. A view that needs one stays as it is, unless Feast has
+    changed it. That only concerns views of revision 5 or earlier.
+    """
+    views = as_stored(store, views, prefers_keys=True)
     try:
-        plan = store.apply(*definitions, yes=True, upgrade=True, quiet=True)
+        _apply_with_rows(store, views, services)
+    except ConflictError as error:
+        if error._code != "needs_upgrade":
+            raise
+        changed = [view for view in views if not _is_left_for_upgrade(store, view)]
+        if changed or services:
+            _apply_with_rows(store, changed, services)
+
+
+def _is_left_for_upgrade(store: Store, view: View) -> bool:
+    """Whether the store has a view as Feast defines it, and would only accept it again with an upgrade."""
+    try:
+        stored = store.view(view.name)
+    except NotFoundError:
+        return False
+
+    def parts(one: View) -> tuple[object, ...]:
+        return fingerprint(one), one.tags.get(PUSH_SOURCE), one.entity.keys if isinstance(one.entity, Entity) else None
+
+    return isinstance(stored, View) and parts(stored) == parts(view) and bool(store.plan(view, empty=True).upgrades)
+
+
+def _apply_with_rows(store: Store, views: list[View], services: list[Service]) -> None:
+    definitions = [*views, *services]
+    try:
+        # `feast apply` has no question that could be answered.
+        plan = store.apply(*definitions, yes=True, quiet=True)
     except InvalidError as error:
         # Stored values may not fit a new type, which Feast allows. An error in a definition comes again.
-        store.apply(*definitions, yes=True, upgrade=True, empty=True, quiet=True)
+        store.apply(*definitions, yes=True, empty=True, quiet=True)
         _log.warning("rows of earlier versions are not in the newest ones: %s", error)
         return
     # `apply` copies no rows if the event time comes from another column.
@@ -335,7 +364,7 @@ def _end_pushes(store: Store, view: str) -> None:
     stored = store.view(view)
     if PUSH_SOURCE in stored.tags:
         tags = {tag: value for tag, value in stored.tags.items() if tag != PUSH_SOURCE}
-        store.apply(with_own_times(replace(stored, tags=tags)), yes=True, upgrade=True, quiet=True)
+        store.apply(with_own_times(replace(stored, tags=tags)), yes=True, quiet=True)
 
 
 def _fill(store: Store, view: View) -> None:

@@ -87,7 +87,8 @@ class _Comparison:
             if repository.definitions:
                 self._store.apply(path, quiet=True)
         except ConflictError as error:
-            raise ConflictError(f"{error}; confirm it with `lineate apply {path}`, and run `move` again") from error
+            command = f"lineate apply {path}" + (" --upgrade" if error._code == "needs_upgrade" else "")
+            raise ConflictError(f"{error}; confirm it with `{command}`, and run `move` again") from error
 
     def run(self, *, copies: bool) -> None:
         conversion = self._conversion
