@@ -1,7 +1,7 @@
 //! Compares training sets with a direct implementation of the point-in-time contract, which looks at every row for every label. The
 //! histories are random. They have equal event times in several loads, late rows, tombstones, expired rows and nulls.
 
-use std::{cell::Cell, fmt::Write as _};
+use std::{cell::Cell, collections::BTreeSet, fmt::Write as _};
 
 use arrow::{
     array::{Array, ArrayRef},
@@ -10,11 +10,11 @@ use arrow::{
 use lineate_node::Node;
 use lineate_state::catalog::authored::Definitions;
 use lineate_training::DatasetRows;
-use lineate_types::{DurationUs, MatchMode, TimestampUs};
+use lineate_types::{CountsFrom, DurationUs, MatchMode, TimestampUs};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::json;
 
-use crate::store::{apply_with_given_times, create_named, ingest, open};
+use crate::store::{apply_counting_from, apply_with_given_times, create_named, ingest, open};
 
 const TTL: DurationUs = DurationUs(60_000);
 /// The views with their features. Only the first one has a created time and a time to live.
@@ -122,12 +122,26 @@ fn case() -> impl Strategy<Value = Case> {
         .prop_map(|(loads, labels, mode, snapshot)| Case { loads, labels, mode, snapshot })
 }
 
+impl Case {
+    /// Leaves out each row that would correct an earlier one, because the writers of the latest revision date those.
+    fn without_corrections(mut self) -> Self {
+        let mut seen = BTreeSet::new();
+        for (view, drafts) in &mut self.loads {
+            drafts.retain(|draft| seen.insert((*view, draft.key, draft.event)));
+        }
+        self.loads.retain(|(_, drafts)| !drafts.is_empty());
+        self
+    }
+}
+
 /// A committed row.
 struct Row {
     view: usize,
     draft: Draft,
     commit: i64,
     ordinal: usize,
+    /// Whether its view has the default delay of zero.
+    is_known_at_once: bool,
 }
 
 /// Returns the values of a view for a label, according to the contract.
@@ -141,7 +155,10 @@ fn answer(
     snapshot: i64,
 ) -> [Option<String>; 2] {
     let has_created = view == 0;
-    let created = |row: &Row| row.draft.created.filter(|_| has_created).map(|created| begun + created);
+    let created = |row: &Row| match row.is_known_at_once {
+        true => Some(begun + row.draft.event),
+        false => row.draft.created.filter(|_| has_created).map(|created| begun + created),
+    };
     let is_known = |row: &Row| created(row).unwrap_or(row.commit) <= at;
     let is_visible = |row: &&Row| {
         let counts = match mode {
@@ -164,7 +181,7 @@ fn answer(
     }
 }
 
-async fn check(node: &Node, number: u32, case: &Case) {
+async fn check(node: &Node, number: u32, case: &Case, is_latest: bool) {
     let begun = node.time().now().0;
     let name = |key: usize| format!("case{number}-{key}");
     let mut rows = Vec::new();
@@ -196,6 +213,7 @@ async fn check(node: &Node, number: u32, case: &Case) {
                 draft: draft.clone(),
                 commit: loaded.commit_time.0,
                 ordinal,
+                is_known_at_once: is_latest && *view == 1,
             });
             rows.extend(committed);
         }
@@ -245,19 +263,32 @@ fn values(columns: &[ArrayRef], row: usize) -> Vec<Option<String>> {
 
 #[test]
 fn training_sets_follow_the_point_in_time_contract() {
+    check_cases(48, false);
+}
+
+#[test]
+fn history_of_the_latest_revision_follows_the_contract() {
+    check_cases(24, true);
+}
+
+/// `is_latest` is whether the views have the latest revision.
+fn check_cases(cases: u32, is_latest: bool) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     let directory = tempfile::tempdir().expect("a directory");
     let node = runtime.block_on(async {
         let node = open(directory.path()).await;
-        apply_with_given_times(&node, definitions()).await;
+        match is_latest {
+            true => apply_counting_from(&node, definitions(), CountsFrom::OwnTime).await,
+            false => apply_with_given_times(&node, definitions()).await,
+        }
         node
     });
-    let mut runner =
-        TestRunner::new(ProptestConfig { cases: 48, max_shrink_iters: 50, ..Default::default() });
+    let mut runner = TestRunner::new(ProptestConfig { cases, max_shrink_iters: 50, ..Default::default() });
     let number = Cell::new(0);
     let result = runner.run(&case(), |case| {
         number.set(number.get() + 1);
-        runtime.block_on(check(&node, number.get(), &case));
+        let case = if is_latest { case.without_corrections() } else { case };
+        runtime.block_on(check(&node, number.get(), &case, is_latest));
         Ok(())
     });
     runtime.block_on(node.shutdown()).expect("stops");

@@ -15,11 +15,11 @@ use lineate_node::{
 };
 use lineate_state::catalog::authored::Definitions;
 use lineate_training::DatasetRows;
-use lineate_types::{DurationUs, HistoryId, MatchMode, TimestampUs, limits};
+use lineate_types::{CountsFrom, DurationUs, HistoryId, MatchMode, TimestampUs, limits};
 use proptest::{collection::vec, option, prelude::*, test_runner::TestRunner};
 use serde_json::json;
 
-use crate::store::{apply_with_given_times, create_named, ingest, tester};
+use crate::store::{apply_counting_from, apply_with_given_times, create_named, ingest, tester};
 
 const TTL: DurationUs = DurationUs(60_000);
 
@@ -195,6 +195,8 @@ async fn open_node(path: &Path, cache_bytes: usize) -> Node {
 struct Case<'a, 's> {
     store: &'s mut Store<'a>,
     number: usize,
+    /// Whether the views have the latest revision, and count their rows from their arrival.
+    is_live: bool,
     plain: Vec<Row>,
     known: Vec<Row>,
     looks: Vec<(TimestampUs, [Vec<Option<i64>>; 2])>,
@@ -278,27 +280,29 @@ impl Case<'_, '_> {
             let answered = reply.features.column(column).as_primitive::<Int64Type>();
             for key in 0..KEYS {
                 let value = answered.is_valid(key).then(|| answered.value(key));
-                let expected = served(rows, key, reply.as_of.0, heeds_created, ttl);
-                assert_eq!(
-                    (reply.statuses[column][key], value),
-                    expected,
-                    "column {column}, key {key} at {}: {rows:#?}",
-                    reply.as_of
-                );
+                // The writers of a live view change the times of rows, and leave some out.
+                if !self.is_live {
+                    assert_eq!(
+                        (reply.statuses[column][key], value),
+                        served(rows, key, reply.as_of.0, heeds_created, ttl),
+                        "column {column}, key {key} at {}: {rows:#?}",
+                        reply.as_of
+                    );
+                }
                 values[column].push(value);
             }
         }
         self.looks.push((reply.as_of, values));
     }
 
-    /// Repeats all lookups as one training set in mode `served`.
+    /// Repeats each lookup as a training set in mode `served`. Live views must give these values by default.
     async fn compare_with_training_sets(&self) {
         for (as_of, expected) in &self.looks {
             let rows = (0..KEYS).map(|key| format!("{as_of},{}\n", self.id(key)));
             let spine = format!("event_timestamp,id\n{}", rows.collect::<String>());
-            let report =
-                create_named(self.node(), "looks", "s@v1", &spine, Some(MatchMode::Served), Some(*as_of))
-                    .await;
+            let (mode, snapshot) =
+                if self.is_live { (None, None) } else { (Some(MatchMode::Served), Some(*as_of)) };
+            let report = create_named(self.node(), "looks", "s@v1", &spine, mode, snapshot).await;
             let version = report.expect("joins").versioned.version;
             let project = "p".parse().expect("a name");
             let name = format!("looks@v{version}").parse().expect("a name");
@@ -318,12 +322,15 @@ impl Case<'_, '_> {
 }
 
 /// Checks random histories in a store with a cache of this size.
-fn check_histories(cache_bytes: usize, cases: u32) {
+fn check_histories(cache_bytes: usize, cases: u32, is_live: bool) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     let directory = tempfile::tempdir().expect("a directory");
     let store = runtime.block_on(async {
         let store = Store::open(directory.path(), cache_bytes).await;
-        apply_with_given_times(store.node(), definitions()).await;
+        match is_live {
+            true => apply_counting_from(store.node(), definitions(), CountsFrom::Arrival).await,
+            false => apply_with_given_times(store.node(), definitions()).await,
+        }
         store
     });
     let store = std::cell::RefCell::new(store);
@@ -333,8 +340,14 @@ fn check_histories(cache_bytes: usize, cases: u32) {
         number.set(number.get() + 1);
         let mut store = store.borrow_mut();
         runtime.block_on(async {
-            let mut case =
-                Case { store: &mut store, number: number.get(), plain: vec![], known: vec![], looks: vec![] };
+            let mut case = Case {
+                store: &mut store,
+                number: number.get(),
+                is_live,
+                plain: vec![],
+                known: vec![],
+                looks: vec![],
+            };
             for step in &steps {
                 match step {
                     Step::Push { known, rows } => case.push(*known, rows).await,
@@ -356,16 +369,21 @@ fn check_histories(cache_bytes: usize, cases: u32) {
 
 #[test]
 fn lookup_equals_served_at_its_as_of() {
-    check_histories(limits::CACHE_BYTES, 24);
+    check_histories(limits::CACHE_BYTES, 24, false);
+}
+
+#[test]
+fn labels_of_live_views_get_the_lookups_of_their_times() {
+    check_histories(limits::CACHE_BYTES, 12, true);
 }
 
 #[test]
 fn lookup_equals_served_while_keys_are_evicted() {
     // The cache only has room for a few entries.
-    check_histories(4_096, 12);
+    check_histories(4_096, 12, false);
 }
 
 #[test]
 fn lookup_equals_served_without_a_cache() {
-    check_histories(0, 4);
+    check_histories(0, 4, false);
 }

@@ -14,7 +14,7 @@ use lineate_state::{
     level::Level,
 };
 use lineate_training::{DatasetReport, DatasetRequest, Result, RowsOfKeys, erase_entities, plan_erasure};
-use lineate_types::{Hash, MatchMode, Principal, TimestampUs, limits};
+use lineate_types::{CountsFrom, Hash, MatchMode, Principal, TimestampUs, limits};
 use serde_json::json;
 
 pub(crate) fn tester() -> Principal {
@@ -66,6 +66,14 @@ pub(crate) async fn apply_with_given_times(node: &Node, file: Definitions) {
     let applied =
         node.definitions().apply_revising((&tester()).into(), file, Intent::Apply, revising, quiet()).await;
     applied.expect("applies");
+}
+
+/// Applies definitions in the latest revision, and gives all their views a `counts_from`.
+pub(crate) async fn apply_counting_from(node: &Node, mut file: Definitions, counts_from: CountsFrom) {
+    for view in &mut file.views {
+        view.counts_from = Some(counts_from);
+    }
+    node.definitions().apply(&tester(), &file, false).await.expect("applies");
 }
 
 pub(crate) async fn open(path: &Path) -> Node {
