@@ -310,9 +310,10 @@ def test_a_plain_change_with_the_old_created_time_spares_earlier_labels(topic: T
         topic.store.replay_source("v", yes=True)
 
 
+@pytest.mark.parametrize("view", ["", "counts_from: arrival,"], ids=["history", "live"])
 @pytest.mark.parametrize("op", ["c", "r"])
-def test_a_second_row_under_the_key_of_its_entity_is_a_doubt(topic: Topic, op: str) -> None:
-    topic.follow("changes: debezium")
+def test_a_second_row_under_the_key_of_its_entity_is_a_doubt(topic: Topic, op: str, view: str) -> None:
+    topic.follow("changes: debezium", view)
     key = {"id": 1}
     # Neither a replacement nor a repeated delivery is one.
     for _ in range(2):

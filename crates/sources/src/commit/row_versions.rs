@@ -202,12 +202,16 @@ impl RowVersions {
         let is_there = self.at(row.event_time).is_some_and(|known| !known.is_deleted);
         let mut written = Vec::new();
         if change.may_have_moved && (ids_are_unique || !is_there) {
+            // A tombstone has the time of its message as its event time. The delay of that says nothing about the event that it deletes.
+            let is_undated = row.is_deleted && change.has_delay;
+            let created_time =
+                row.created_time.map(|own| if is_undated { own.min(change.made_at.0) } else { own });
             for (known, _) in self
                 .counting
                 .values()
                 .filter(|(known, _)| !known.is_deleted && known.event_time != row.event_time)
             {
-                let deletion = RowVersion { event_time: known.event_time, is_deleted: true, ..row };
+                let deletion = RowVersion { event_time: known.event_time, created_time, is_deleted: true };
                 written.push(deletion.replacing(Some(*known), change));
             }
         }
@@ -474,6 +478,20 @@ mod tests {
             );
             assert!(!versions.is_incomplete());
             stored.reverse();
+        }
+    }
+
+    #[test]
+    fn the_tombstone_of_an_event_does_not_wait_for_a_second_delay() {
+        let tombstone = RowVersion { event_time: 50_000, created_time: Some(70_000), is_deleted: true };
+        let change = RowChange::new(ChangeKind::Delete, TimestampUs(50_000));
+        let change = RowChange { may_have_moved: true, has_delay: true, ..change };
+        // The event is history, is live, or does not count yet.
+        for (created_time, deleted_at) in [(Some(20_000), 50_000), (None, 50_000), (Some(60_000), 60_000)] {
+            let mut versions = RowVersions::default();
+            versions.add_stored_event(RowVersion { event_time: 0, created_time, is_deleted: false }, 1);
+            let deletion = RowVersion { event_time: 0, created_time: Some(deleted_at), is_deleted: true };
+            assert_eq!(versions.of_event(tombstone, change, true), [deletion]);
         }
     }
 
