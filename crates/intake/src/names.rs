@@ -10,7 +10,7 @@ use arrow::{
     array::{ArrayRef, AsArray},
     datatypes::Schema,
 };
-use lineate_segment::schema::DELETED_COLUMN;
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN};
 use lineate_types::{Action, ErrorCode, Name, NoticeCode, Phrase, phrase};
 use serde::Deserialize;
 
@@ -49,6 +49,8 @@ pub(crate) struct FoundColumns {
     pub(crate) columns: Vec<Option<usize>>,
     /// The tombstone mark.
     pub(crate) deleted: Option<usize>,
+    /// The commit times, if the table is the result of a query, and has them beside the times from which its rows count.
+    pub(crate) committed: Option<usize>,
     /// Suggests how to map the first missing feature. Empty if there is none.
     pub(crate) hint: Phrase,
 }
@@ -204,7 +206,9 @@ impl Intake {
         for name in names.left().filter(|name| time_of_day != Some(name) && !self.is_root(name)) {
             self.leave_out(name, index.contains(name))?;
         }
-        Ok(FoundColumns { columns: found, deleted, hint })
+        let has_known_times = self.known_times().is_some_and(|at| matches!(found.get(at), Some(Some(_))));
+        let committed = present.iter().position(|name| has_known_times && *name == COMMIT_TIME_COLUMN);
+        Ok(FoundColumns { columns: found, deleted, committed, hint })
     }
 
     /// Suggests how to map a missing column, if one of the remaining columns may contain it. Data often has the first name of a renamed

@@ -13,7 +13,7 @@ use arrow::{
 use lineate_segment::{
     row_bytes,
     run::column_bytes,
-    schema::{CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
+    schema::{COMMIT_TIME_COLUMN, CanonicalRows, DELETED_COLUMN, EntityKeys, ViewSchema, arrow_type},
 };
 use lineate_types::{
     Action, DataType, EventIdentity, KeyType, Name, NoticeCode, Phrase, TimestampUs, ViewDefinition, limits,
@@ -52,6 +52,7 @@ pub struct Intake {
     /// Whether the created time is copied from the stated one. Among `columns`, the two then have each other's places, so that all which
     /// concerns the created time of the data applies to the column that the definition names.
     copies_stated_time: bool,
+    can_be_live: bool,
     notes_stated_delays: bool,
     identity: Option<EventIdentity>,
     /// The stored columns that are keys in copies of the events.
@@ -115,6 +116,7 @@ impl Intake {
             may_round: true,
             known_after,
             copies_stated_time,
+            can_be_live: view.can_be_live(),
             notes_stated_delays: false,
             identity: view.identity.clone(),
             second_keys: Arc::default(),
@@ -332,6 +334,8 @@ impl Intake {
             }
             columns.push(converted);
         }
+        let committed = found.committed.and_then(|position| foreign.columns().get(position));
+        self.keep_arrivals(&mut columns, committed, rows)?;
         let deleted = found.deleted.and_then(|position| foreign.columns().get(position));
         let deleted = self.deleted(deleted, foreign.num_rows(), rows)?;
         self.check_missing(found, &deleted, rows)?;
@@ -398,6 +402,37 @@ impl Intake {
             dialect: &self.dialect,
             notices: &self.notices,
         }
+    }
+
+    /// The position among [`Self::columns`] of the times from which rows count, if the view can be live.
+    pub(crate) fn known_times(&self) -> Option<usize> {
+        let position = self.schema.created_time().filter(|_| self.can_be_live)?;
+        Some(position + usize::from(self.copies_stated_time))
+    }
+
+    /// Gives the rows of a query that count from their commit that time. Otherwise they would count from their own times, and reach
+    /// labels whose lookups lacked them.
+    ///
+    /// # Errors
+    /// `committed` has no times.
+    pub(crate) fn keep_arrivals(
+        &self,
+        columns: &mut [ArrayRef],
+        committed: Option<&ArrayRef>,
+        rows: RowNumbers<'_>,
+    ) -> Result<()> {
+        let known = self.known_times().and_then(|position| columns.get_mut(position));
+        let (Some(known), Some(committed)) = (known, committed) else { return Ok(()) };
+        if known.null_count() == 0 {
+            return Ok(());
+        }
+        let committed = convert(committed, &DataType::Timestamp, self.options(COMMIT_TIME_COLUMN))
+            .map_err(|error| error.of_column(COMMIT_TIME_COLUMN, rows))?;
+        let own = known.as_primitive::<TimestampMicrosecondType>().iter();
+        let both = own.zip(committed.as_primitive::<TimestampMicrosecondType>());
+        let times: TimestampMicrosecondArray = both.map(|(own, committed)| own.or(committed)).collect();
+        *known = Arc::new(times.with_timezone("UTC"));
+        Ok(())
     }
 
     /// Converts the tombstone marks of a foreign table. A null or a missing column means false.

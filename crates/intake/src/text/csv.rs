@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::{ArrayRef, RecordBatch, new_null_array};
-use lineate_segment::schema::{DELETED_COLUMN, arrow_type};
+use lineate_segment::schema::{COMMIT_TIME_COLUMN, DELETED_COLUMN, arrow_type};
 use lineate_types::{Action, DataType, NoticeCode, Phrase, limits, phrase};
 
 use super::{
@@ -435,9 +435,10 @@ impl CsvRows {
         let mut builders: Vec<Option<Builder>> = names.iter().map(|_| None).collect();
         let columns = intake.columns().iter().map(|column| (column.name.as_str(), &column.data_type));
         let columns = columns.zip(found.columns.iter().copied());
-        for ((name, data_type), position) in
-            columns.chain([((DELETED_COLUMN, &DataType::Bool), found.deleted)])
-        {
+        let (mark, time) = (DataType::Bool, DataType::Timestamp);
+        let of_store =
+            [((DELETED_COLUMN, &mark), found.deleted), ((COMMIT_TIME_COLUMN, &time), found.committed)];
+        for ((name, data_type), position) in columns.chain(of_store) {
             if let Some(builder) = position.and_then(|position| builders.get_mut(position)) {
                 *builder = Some(Builder::new(data_type, intake.options(name)));
             }
@@ -463,6 +464,7 @@ impl CsvRows {
         let mut canonical: Vec<ArrayRef> = wanted
             .map(|(column, position)| at(*position).unwrap_or_else(|| nulls(&column.data_type)))
             .collect();
+        self.intake.keep_arrivals(&mut canonical, at(self.found.committed).as_ref(), rows)?;
         canonical.push(deleted);
         self.intake.finish(canonical, lines.len(), rows).map(Some)
     }
