@@ -43,8 +43,6 @@ def infer(
     and time, or a column of ids tells them apart. Otherwise, add one before you define `Aggregates` over them:
     `dataclasses.replace(view, identity="row")`, or `identity=[]` if the keys and the time identify an event.
 
-    A view with a created time gets `past="keep"`, so that loading corrected rows leaves earlier labels as they are.
-
     A `DataWarning` says if each time begins a day, because values of the whole day are known at its end, which
     `created_time="date + 1d"` says. Another one says if times have no zone, because they are read as UTC.
     """
@@ -76,7 +74,6 @@ def infer(
         {one["name"]: Feature(one["type"], one["from"]) if "from" in one else one["type"] for one in view["features"]},
         event_time=view["event_time"] or "",
         created_time=view.get("created_time"),
-        past=view.get("past"),
         ttl=view.get("ttl"),
         naive_times=view.get("naive_times"),
         sources=view.get("from", {}),

@@ -172,13 +172,3 @@ def test_flight_and_http_pass_their_past_on(place):
         put("past=restate")
         assert post("past=restate") == "written"
         assert server.client.rows() == 2
-
-
-def test_an_inferred_view_keeps_the_past_if_it_has_a_created_time(opened):
-    rows = [{"customer_id": 1, "event_timestamp": f"2024-03-0{day}T09:30:00Z", "amount": day} for day in (1, 2, 3)]
-    view, _ = lineate.infer(pa.Table.from_pylist(rows), "orders")
-    assert view.past is None
-    rows = [row | {"created_timestamp": "2024-03-04T00:00:00Z"} for row in rows]
-    view, _ = lineate.infer(pa.Table.from_pylist(rows), "orders")
-    opened.apply(view, quiet=True)
-    assert opened.view("orders").past == "keep"

@@ -42,7 +42,6 @@ A file:
       entity: airport                    # without one, a row is an answer for every entity
       event_time: event_timestamp
       created_time: created_timestamp    # optional: when it became known, or event_timestamp + 1d
-      past: keep                         # optional: loaded corrections also spare earlier labels
       ttl: 3h                            # optional: lookups and labels ignore rows that are older
       retention: 400d                    # optional: how long rows are kept; older ones are removed
       naive_times: utc                   # optional: times without a zone are UTC; see also `files`

@@ -282,7 +282,6 @@ impl Report for Definition {
             (Some(column), _) => {
                 let name = scalar(column.name.as_str());
                 page.line(&format!("    created_time: {name}  # when it was known"));
-                page.line("    past: keep  # a corrected row counts from when it is written, so earlier labels keep their values");
             }
             (None, Some((period, created_time))) => page.line(&format!(
                 "    # created_time: {created_time}  # if a row has values of its whole {period}, which are known at its end"
@@ -353,7 +352,6 @@ impl Report for Definition {
         });
         if let Some(column) = self.name_of(&Role::CreatedTime) {
             view["created_time"] = column.name.to_string().into();
-            view["past"] = "keep".into();
         }
         if let Some(identity) = &self.identity {
             view["identity"] = match identity {

@@ -33,7 +33,6 @@ fn a_definition_is_found_applied_and_takes_the_file() {
             entity: customer
             event_time: date  # when it happened
             created_time: created_at  # when it was known
-            past: keep  # a corrected row counts from when it is written, so earlier labels keep their values
             ttl: 2d  # how long a row is an answer, counted from the event time; the rows of one customer are usually 1d apart
             naive_times: utc  # times without a zone are UTC; local ones need theirs
             from: {created_at: "Created At", customer_id: "Customer ID", date: "Date"}  # names in the data
