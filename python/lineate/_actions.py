@@ -48,7 +48,6 @@ _CALLS = {
     "option_at": "at",
     "command_withdraw": "store.withdraw",
     "withdraw": 'store.withdraw("$node")',
-    "withdraw_since": 'store.withdraw("$node", since="${day}T00:00:00Z")',
     "option_since": "since",
     "option_erased_entity": "store.request_erasure",
     "erase_rejected_file": 'store.request_erasure("$project/rejected_message", [PATH])',

@@ -378,7 +378,7 @@ class Store:
         `replace="all"` withdraws all loads of the view, so that it has exactly these rows, and a cell of a notebook can
         be run again. If the view is empty, or its only load has the same rows in the same order, nothing is withdrawn.
         Otherwise it asks first, unless `yes` is set. It refuses data without rows, logs of predictions, and views with
-        a source, pushed rows or refreshes.
+        a source or refreshes. Pushed rows are withdrawn, too.
 
         A path can be a URL (`s3://`, `gs://`, `az://`), which is read with the credentials in the environment of this
         process, or a Delta table, whose current version is read. `data` can also be the result of `sql`. The trace of

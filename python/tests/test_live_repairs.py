@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 import lineate
+import pyarrow.csv
 import pytest
 
 pytestmark = pytest.mark.filterwarnings("ignore::lineate.DataWarning")
@@ -91,3 +92,62 @@ def test_backdated_history_reaches_earlier_labels_but_its_correction_does_not(sh
     assert trained(shared, name, *labels) == [None, 100, 70]
     assert [shared.backdate(name, since=since) for _ in range(2)] == [1, 0]
     assert trained(shared, name, *labels) == [100, 100, 70]
+
+
+def test_a_backdated_view_can_be_replaced(shared):
+    define(shared, "afresh", None)
+    since = now(shared, "afresh")
+    shared.push("afresh", [order(1, customer=2)])
+    shared.ingest("afresh", [order(100)])
+    assert shared.backdate("afresh", since=since) == 2
+    shared.push("afresh", [order(70)])
+    shared.ingest("afresh", [order(50)], replace="all", counts_from="own_time", yes=True)
+    assert shared.sql("SELECT amount FROM afresh__history").to_arrow()["amount"].to_pylist() == [50]
+
+
+def test_a_backfill_follows_backdated_rows(shared):
+    define(shared, "summed", None)
+    query = "SELECT customer_id, sum(amount) AS amount FROM summed GROUP BY customer_id"
+    shared.apply(lineate.Service("sums_model", [lineate.View("sums", CUSTOMER, sql=query)]), quiet=True)
+    shared.push("summed", [order(10) | {"at": days_ago(9)}], counts_from="own_time")
+    since = now(shared, "summed") + timedelta(microseconds=1)
+    shared.push("summed", [order(100)])
+    shared.refresh("sums", at=days_ago(3))
+    assert trained(shared, "sums", days_ago(2)) == [10]
+    shared.backdate("summed", since=since)
+    assert trained(shared, "sums", days_ago(2)) == [100]
+
+
+@pytest.mark.parametrize("created_time", [None, "reported_at"])
+def test_the_replacement_of_history_leaves_a_live_correction_alone(shared, created_time):
+    name = f"corrected_{created_time}".lower()
+    define(shared, name, created_time)
+    load = shared.ingest(name, [order(10_000)], counts_from="own_time")
+    shared.push(name, [order(70)])
+    corrected = now(shared, name)
+    shared.ingest(name, [order(100)], replace=load.node, yes=True)
+    assert trained(shared, name, days_ago(1), corrected, now(shared, name)) == [100, 70, 70]
+
+
+def test_a_restated_row_without_its_named_time_counts_from_its_commit(shared):
+    define(shared, "undated", "reported_at")
+    shared.push("undated", [order(100)])
+    pushed = now(shared, "undated")
+    shared.push("undated", [order(50) | {"reported_at": None}], past="restate")
+    assert trained(shared, "undated", pushed, now(shared, "undated")) == [100, 50]
+
+
+@pytest.mark.parametrize(("created_time", "as_csv"), [(None, True), ("reported_at", False)])
+def test_the_loaded_result_of_a_query_keeps_the_arrivals(shared, tmp_path, created_time, as_csv):
+    name = f"dumped_{created_time}".lower()
+    define(shared, name, created_time)
+    define(shared, f"{name}_copy", created_time)
+    times = [now(shared, name)]
+    for amount in [100, 70]:
+        shared.push(name, [order(amount)])
+        times.append(now(shared, name))
+    dump = shared.sql(f"SELECT * FROM {name}__history").to_arrow()
+    if as_csv:
+        pyarrow.csv.write_csv(dump, tmp_path / "dump.csv")
+    shared.ingest(f"{name}_copy", tmp_path / "dump.csv" if as_csv else dump, counts_from="own_time")
+    assert trained(shared, f"{name}_copy", *times) == [None, 100, 70]

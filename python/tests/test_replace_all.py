@@ -166,22 +166,24 @@ def test_a_recall_compares_a_replaced_load_with_the_new_one(opened):
     assert [(one["prediction_id"], one["corrected.scores__x"]) for one in changed] == [("b", 7)]
 
 
-def test_bad_data_and_views_with_other_rows_are_refused(shared):
+@pytest.mark.parametrize("first", ["ingest", "push"])
+def test_pushed_rows_are_replaced_too(shared, first):
+    name = f"after_{first}"
+    view = defined(shared, name)
+    getattr(shared, first)(view, rows(a=1))
+    shared.push(view, rows(a=5, b=2))
+    assert shared.ingest(view, rows(a=1), replace="all", yes=True) == 1
+    assert served(shared, name) == [1, None, None]
+    assert shared.ingest(view, rows(a=1), replace="all").already_loaded
+
+
+def test_bad_data_and_derived_views_are_refused(shared):
     view = defined(shared, "kept")
     shared.ingest(view, rows(a=1))
     empty = pa.Table.from_pandas(rows(a=1)).slice(0, 0)
     for data, why in ((empty, "has no rows"), (rows(a="one"), "column `x`")):
         with pytest.raises(lineate.InvalidError, match=why):
             shared.ingest(view, data, replace="all", yes=True)
-
-    shared.push(view, rows(b=2))
-    with pytest.raises(lineate.InvalidError, match="has pushed rows") as refusal:
-        shared.ingest(view, rows(c=3), replace="all", yes=True)
-    assert served(shared, "kept") == [1, 2, None]
-    assert '`store.withdraw("view:kept", since="1970-01-01T00:00:00Z")`' in str(refusal.value)
-    shared.withdraw("view:kept", since="1970-01-01T00:00:00Z", yes=True)
-    shared.ingest(view, rows(c=3), replace="all", yes=True)
-    assert served(shared, "kept") == [None, None, 3]
 
     shared.apply(lineate.View("most", USER, sql="SELECT id, max(x) AS x FROM kept GROUP BY id"), quiet=True)
     with pytest.raises(lineate.InvalidError, match="result of its query"):

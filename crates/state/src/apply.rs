@@ -538,14 +538,22 @@ fn withdraw(
 ) -> Result<Reply> {
     let Withdraw { rows, note, replacement, further_loads, kind } = withdraw;
     release::check_withdrawal(&parts.meta(), &rows)?;
-    let checked = parts.meta().check_withdrawal(at, agent, &rows, kind, note)?;
+    let mut beside = further_loads.clone().unwrap_or_default();
+    if let crate::command::WithdrawnRows::Load(first) = &rows {
+        beside.push(*first);
+    }
+    // Earlier levels refuse such a command, and their logs must be applied alike.
+    if further_loads.is_none() || parts.meta().level() < Level::V0_20 {
+        beside.clear();
+    }
+    let checked = parts.meta().check_withdrawal(at, agent, (&rows, &beside), kind, note)?;
     let mut further = Vec::new();
     if let Some(loads) = further_loads {
         let meta = parts.meta();
         meta.check_further_loads(&rows, &loads, replacement.is_some())?;
         for rows in loads.into_iter().map(crate::command::WithdrawnRows::Load) {
             release::check_withdrawal(&meta, &rows)?;
-            further.push(meta.check_withdrawal(at, agent, &rows, kind, note)?);
+            further.push(meta.check_withdrawal(at, agent, (&rows, &beside), kind, note)?);
         }
     }
     let loads = match replacement.map(|command| *command) {

@@ -3,9 +3,7 @@
 from collections.abc import Iterator
 from random import Random
 
-import lineate
 import pyarrow as pa
-import pytest
 
 from . import claims
 from .comparisons import expect
@@ -13,7 +11,7 @@ from .operations import _any_view, _draw_rows, _write, _write_of, operation
 from .session import Session
 
 
-@operation(0, "filled an empty view", "replaced several loads", "changed nothing again", "refused pushed rows")
+@operation(0, "filled an empty view", "replaced several loads", "changed nothing again", "replaced pushed rows")
 class ReplaceAll:
     """Makes some rows the only load of a view, and then sends them again."""
 
@@ -32,11 +30,6 @@ class ReplaceAll:
             return
         table = session.table(self.view, rows)
         writes = [write for write in model.writes if write.view == self.view]
-        if any(write.kind == "push" for write in writes):
-            with pytest.raises(lineate.InvalidError, match="has pushed rows"):
-                session.store.ingest(self.view, table, replace="all", yes=True)
-            yield "refused pushed rows"
-            return
 
         def load(table: pa.Table) -> tuple[int, str]:
             session.store.ingest(self.view, table, replace="all", yes=bool(writes))
@@ -50,6 +43,10 @@ class ReplaceAll:
         report = session.report
         expect("all loads", "whether any was withdrawn", report.HasField("withdrawal"), bool(writes))
         yield from ["filled an empty view"] * (not writes) + ["replaced several loads"] * (len(writes) > 1)
+
+        if any(write.kind == "push" for write in writes):
+            yield "replaced pushed rows"
+            return
 
         # Each load has a withdrawal of its own, and the report names all that these name.
         named = set()

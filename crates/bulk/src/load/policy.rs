@@ -2,14 +2,12 @@
 //!
 //! None of these types has a default or a constructor. So a new field of [`LoadPolicy`] does not compile until every route has answered it.
 
-use std::collections::BTreeSet;
-
 use lineate_replica::{
     ErasedEntities, ErasedKeys, Replica,
     read::dating::{Edits, Sending},
 };
 use lineate_state::command::WriteTiming;
-use lineate_types::{TimestampUs, ViewDefinition};
+use lineate_types::{ViewDefinition, Withdrawals};
 
 use crate::Screen;
 
@@ -66,7 +64,7 @@ pub enum Dating<'a> {
         /// For [`WriteTiming::Inherited`], it has the arrival of the replaced load.
         sending: Option<Sending>,
         /// The commits that are withdrawn with the load. No held row counts as a correction of their rows.
-        replaced: BTreeSet<TimestampUs>,
+        replaced: Withdrawals,
     },
 }
 

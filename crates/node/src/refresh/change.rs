@@ -102,7 +102,7 @@ impl HistoryChange {
             let histories: Vec<HistoryId> = inputs.chain([view]).map(|read| read.history).collect();
             let mut withdrawn = meta.withdrawn(view.history);
             if let Some((load, _)) = &withdrawal {
-                let planned = meta.plan_withdrawal(&WithdrawnRows::Load(*load), TimestampUs::MAX)?;
+                let planned = meta.plan_withdrawal(&WithdrawnRows::Load(*load), &[], TimestampUs::MAX)?;
                 withdrawn = withdrawn.with(planned.spans.into_values().flatten());
             }
             (position, histories, withdrawn)

@@ -9,7 +9,7 @@ use lineate_state::{
     command::{Reply, WithdrawalKind, WithdrawnRows},
     meta::{LoadState, Meta},
 };
-use lineate_types::{Hash, HistoryId, Principal, TimestampUs};
+use lineate_types::{Hash, HistoryId, Principal, TimestampUs, ViewId};
 
 use crate::{Error, Result};
 
@@ -55,17 +55,29 @@ impl WithdrawRequest {
     }
 }
 
-/// All loads of a view that has no other rows.
+/// All loads of a view, and its pushed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AllLoads {
     /// One load of each command, by its commit time.
     pub loads: BTreeMap<TimestampUs, LoadId>,
+    /// The number of pushed rows that are not withdrawn.
+    pub pushed_rows: u64,
+    /// A version for each history that loses its pushed rows, including those of held rows.
+    pub views: Vec<ViewId>,
     /// The histories of the view.
     pub histories: BTreeSet<HistoryId>,
     /// A commit time from before the loads were listed. After any later write to the view, nothing is replaced.
     pub listed_at: TimestampUs,
     /// Why they are replaced.
     pub reason: String,
+}
+
+impl AllLoads {
+    /// The pushed rows, if there are any.
+    pub fn pushes(&self) -> Option<WithdrawnRows> {
+        let (first, last) = (TimestampUs(0), self.listed_at);
+        (self.pushed_rows > 0).then(|| WithdrawnRows::Pushed { views: self.views.clone(), first, last })
+    }
 }
 
 /// What a load withdraws with its own command.
@@ -116,9 +128,9 @@ impl Replaced {
             Self::All(all) => all,
         };
         let mut ids = all.loads.values().copied();
-        let first = ids.next()?;
+        let rows = all.pushes().or_else(|| ids.next().map(WithdrawnRows::Load))?;
         Some(StagedWithdrawal {
-            rows: WithdrawnRows::Load(first),
+            rows,
             further_loads: Some(ids.collect()),
             kind: WithdrawalKind::Whole,
             note: all.reason.clone().into(),

@@ -168,6 +168,8 @@ async fn replacing_all_loads_starts_the_history_afresh() {
     let listed_at = node.replica().commands.read().await.expect("leads");
     let all = AllLoads {
         loads,
+        pushed_rows: 0,
+        views: Vec::new(),
         histories: BTreeSet::from([view(&node).history]),
         listed_at,
         reason: String::new(),

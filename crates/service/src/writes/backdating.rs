@@ -4,7 +4,7 @@ use lineate_proto::v1::{BackdateEvent, BackdateReport, BackdateRequest, backdate
 use lineate_sources::commit::{self, Backdated, LateHistory};
 use lineate_types::TimestampUs;
 
-use super::governed;
+use super::{governed, withdrawals};
 use crate::{
     App, Error, Result,
     catalog::{self, results},
@@ -43,7 +43,11 @@ pub fn backdate(app: &App, request: BackdateRequest) -> Result<Events<BackdateEv
         Some(project.clone()),
         move |progress| async move {
             let Backdated { view, rows, load } =
-                commit::backdate(worker.node(), worker.principal(), &project, &view, late, progress).await?;
+                commit::backdate(worker.node(), worker.principal(), &project, &view, late, progress.clone())
+                    .await?;
+            if let Some(load) = load {
+                withdrawals::follow_rewrite(&worker, load, &progress).await?;
+            }
             Ok(BackdateReport { view, rows, load_id: load.map(|load| load.0) })
         },
         |progress| BackdateEvent { event: Some(Event::Progress(progress)) },

@@ -104,7 +104,6 @@ actions! {
         option_at() => "--at";
         command_withdraw() => "lineate withdraw";
         withdraw(node) => "lineate withdraw <node>";
-        withdraw_since(node, day) => "lineate withdraw <node> --since <day>";
         option_since() => "--since";
         option_erased_entity() => "--entity";
         erase_rejected_file(project) => "--entity <project>/rejected_message=PATH";

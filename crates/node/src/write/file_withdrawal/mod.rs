@@ -256,7 +256,7 @@ impl FileWithdrawal {
 /// The loads that lose their rows if one is withdrawn. Blocks.
 fn standing_loads(replica: &Replica, id: LoadId) -> Result<Vec<RecordedLoad>> {
     let meta = replica.meta();
-    let planned = meta.plan_withdrawal(&WithdrawnRows::Load(id), TimestampUs::MAX)?;
+    let planned = meta.plan_withdrawal(&WithdrawnRows::Load(id), &[], TimestampUs::MAX)?;
     let ids: Vec<LoadId> = meta
         .loads_with(id)?
         .into_iter()

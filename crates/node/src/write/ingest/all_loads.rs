@@ -65,8 +65,10 @@ pub(crate) async fn replace_all(
 
     // Write the rows for each version, and compare them with its loads.
     let run = request.run.as_ref().map(|run| replica.run(run)).transpose()?;
-    let (replaced, nothing) =
-        (Replaced::All(all.clone()), Replaced::All(AllLoads { loads: Default::default(), ..all.clone() }));
+    let (replaced, nothing) = (
+        Replaced::All(all.clone()),
+        Replaced::All(AllLoads { loads: Default::default(), pushed_rows: 0, ..all.clone() }),
+    );
     let sources = Sources::of(replica, request, view, taken).await?;
     let (sources, assumed) =
         recognise(replica, sources, request, &receivers, Some(&replaced), cancellation).await?;
@@ -88,8 +90,10 @@ pub(crate) async fn replace_all(
         check_has_rows(view, written.first().map_or(&[], |own| &own.rows.source_rows))?;
         let new = written.iter().map(|part| NewRows::of(&part.sorted)).collect::<Vec<_>>();
         let stored = match new.first() {
-            Some(own) => compare(replica, view.history, &receiver.view, *own, new.get(1).copied()).await?,
-            None => StoredLoads::Different,
+            Some(own) if all.pushed_rows == 0 => {
+                compare(replica, view.history, &receiver.view, *own, new.get(1).copied()).await?
+            }
+            _ => StoredLoads::Different,
         };
         of_versions.push((stored, written));
     }

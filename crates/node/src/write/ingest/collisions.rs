@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use lineate_replica::read::{LoadCount, dating::load_has_moved_ids, distant_repeats};
 use lineate_segment::{segment::SegmentInfo, versions::id_fields};
-use lineate_types::{Action, Notice, NoticeCode, TimestampUs, ViewDefinition, phrase};
+use lineate_types::{
+    Action, Notice, NoticeCode, TimestampUs, ViewDefinition, Withdrawals, WithdrawnSpan, phrase,
+};
 use tokio::task::spawn_blocking;
 
 use super::{LoadRoute, Loading};
-use crate::Result;
+use crate::{Result, write::Replaced};
 
 impl Loading<'_> {
     /// Says if rows of some uncommitted segments lose to those of another segment, or repeat stored ids.
@@ -46,12 +48,17 @@ impl Loading<'_> {
         Ok(moved.into_iter().chain(notices_of_large_load(view, repeats?)).collect())
     }
 
-    /// The commit times of the loads that are withdrawn with this one.
-    pub(super) fn replaced_commits(&self, view: &ViewDefinition) -> BTreeSet<TimestampUs> {
-        let Some(replaced) = self.replaced else { return BTreeSet::new() };
+    /// The commits that are withdrawn with this load.
+    pub(super) fn replaced_commits(&self, view: &ViewDefinition) -> Withdrawals {
+        let Some(replaced) = self.replaced else { return Withdrawals::default() };
+        let span = |first, last| WithdrawnSpan { first, last, at: TimestampUs::MAX };
+        if let Replaced::All(all) = replaced {
+            return Withdrawals::default().with([span(TimestampUs(0), all.listed_at)]);
+        }
         let meta = self.replica.meta();
         let loads = replaced.loads(&meta).into_iter().filter(|(_, load)| load.history == view.history);
-        loads.map(|(_, load)| load.commit_time).collect()
+        let commits: BTreeSet<TimestampUs> = loads.map(|(_, load)| load.commit_time).collect();
+        Withdrawals::default().with(commits.into_iter().map(|commit| span(commit, commit)))
     }
 }
 

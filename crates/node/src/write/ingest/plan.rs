@@ -98,7 +98,10 @@ impl Loading<'_> {
         if self.replaced.is_some() {
             check_has_rows(&receiver.view, &rows.source_rows)?;
             let (own, held) = (NewRows::of(&own), held.as_ref().map(NewRows::of));
-            stored = Some(compare(self.replica, asked, &receiver.view, own, held).await?);
+            stored = Some(match self.replaced {
+                Some(Replaced::All(all)) if all.pushed_rows > 0 => StoredLoads::Different,
+                _ => compare(self.replica, asked, &receiver.view, own, held).await?,
+            });
         }
         let up_to = self.replica.commands.read_present(Freshness::default()).await?;
         let view = widest_version(self.replica.meta().catalog(), &receiver.view);

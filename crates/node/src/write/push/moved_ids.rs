@@ -1,15 +1,12 @@
 //! Tells a writer whose late rows have stored ids at other event times. Few batches are sampled, so that pushes stay quick.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use arrow::{array::AsArray, datatypes::TimestampMicrosecondType};
 use lineate_replica::read::dating::has_moved_ids;
 use lineate_segment::segment::TimeRange;
 use lineate_state::PreparedWrite;
-use lineate_types::{DurationUs, EventIdentity, Notice, NoticeCode, TimestampUs};
+use lineate_types::{DurationUs, EventIdentity, Notice, NoticeCode, TimestampUs, Withdrawals};
 use tokio::task::spawn_blocking;
 
 use super::Pusher;
@@ -57,7 +54,7 @@ impl Pusher {
             let times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>().values();
             let period =
                 TimeRange { min: TimestampUs(*times.iter().min()?), max: TimestampUs(*times.iter().max()?) };
-            has_moved_ids(&replica, &target.view, (schema, &rows), period, &BTreeSet::new()).ok()
+            has_moved_ids(&replica, &target.view, (schema, &rows), period, &Withdrawals::default()).ok()
         });
         let has_moved = matches!(sampling.await, Ok(Some(true)));
         let further_pause = if has_moved { SILENCE } else { (100 * start.elapsed()).saturating_sub(PAUSE) };

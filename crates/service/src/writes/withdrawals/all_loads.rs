@@ -8,11 +8,12 @@ use lineate_node::{
 };
 use lineate_proto::v1::WithdrawalReport;
 use lineate_state::{
+    LoadId,
     catalog::watches::holds_rows_of,
     command::WithdrawnRows,
     meta::{Meta, Withdrawal},
 };
-use lineate_types::{Action, Hash, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, phrase};
+use lineate_types::{Hash, HistoryId, Phrase, Problem, TimestampUs, ViewDefinition, ViewId, phrase};
 
 use super::{check_receivers, computed, count, governed, histories, report};
 use crate::{
@@ -29,40 +30,47 @@ const MOST_LOADS: usize = 4_096;
 /// The most loads that the title of a report names.
 const NAMED_LOADS: usize = 5;
 
-/// Returns the loads of all versions of a view, or of the version that is named.
+/// Returns the loads and pushed rows of all versions of a view, or of the version that is named.
 ///
 /// # Errors
-/// The view has rows that no caller has loaded, or the caller may not withdraw its rows.
+/// The view has rows that no caller has written, or the caller may not withdraw its rows.
 pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) -> Result<AllLoads> {
     let listed_at = lookup::time(app, None, Freshness::default()).await?.read_point();
     let mut versions = histories(app, name)?;
     let view =
         versions.first().cloned().ok_or_else(|| Error::Invalid(format!("there is no view `{name}`")))?;
+    let views: Vec<ViewId> = versions.iter().map(|version| version.id).collect();
     versions.retain(|version| version.name == view.name);
     check_kind(&app.node().meta().read(), &view)?;
 
     // The role is also needed if nothing is withdrawn, so that a job does not fail only in its second run.
-    let views = versions.iter().map(|version| version.id).collect();
-    let pushes = WithdrawnRows::Pushed { views, first: TimestampUs(0), last: listed_at };
+    let own_views = versions.iter().map(|version| version.id).collect();
+    let pushes = WithdrawnRows::Pushed { views: own_views, first: TimestampUs(0), last: listed_at };
     governed::check_withdrawal(app, &pushes)?;
-    if count(app, &super::planned(app, &pushes)?).await? > 0 {
-        let advice = phrase!(
-            "withdraw them first with {withdraw}, or replace one load";
-            withdraw = Action::withdraw_since(format!("view:{name}"), "1970-01-01")
-        );
-        return Err(refusal(&view, "has pushed rows, which would stay", advice));
-    }
 
-    let meta = app.node().meta().read();
     let histories: BTreeSet<HistoryId> = versions.iter().map(|version| version.history).collect();
+    let loads = standing_loads(&app.node().meta().read(), name, &view, &histories)?;
+    let planned = plan_beside(app, &pushes, &loads)?;
+    let pushed_rows = count(app, &planned).await?;
+    Ok(AllLoads { loads, pushed_rows, views, histories, listed_at, reason })
+}
+
+/// One load of each command whose rows some histories of a view still have, by its commit time.
+fn standing_loads(
+    meta: &Meta,
+    name: &str,
+    view: &ViewDefinition,
+    histories: &BTreeSet<HistoryId>,
+) -> Result<BTreeMap<TimestampUs, LoadId>> {
     let mut loads = BTreeMap::new();
     for (id, load) in histories.iter().flat_map(|history| meta.loads_of(*history)) {
-        if meta.withdrawn_at(load).is_some() {
+        // A rewritten load is withdrawn with the one that has its rows now.
+        if meta.withdrawn(load.history).has(load.commit_time) {
             continue;
         }
         if load.kind().refreshed_for().is_some() {
             return Err(refusal(
-                &view,
+                view,
                 "has refreshes in an earlier version",
                 format!("name only its version `{view}`"),
             ));
@@ -73,27 +81,36 @@ pub(in crate::writes) async fn of_view(app: &App, name: &str, reason: String) ->
     }
     if loads.len() > MOST_LOADS {
         return Err(refusal(
-            &view,
+            view,
             &format!("has more than {MOST_LOADS} of them"),
             "load the rows into a new view",
         ));
     }
     if parse::reference("view", name)?.name.version.is_some() {
-        loads.values().try_for_each(|load| check_receivers(&meta, *load, &view))?;
+        loads.values().try_for_each(|load| check_receivers(meta, *load, view))?;
     }
-    Ok(AllLoads { loads, histories, listed_at, reason })
+    Ok(loads)
 }
 
-/// Identifies some loads, so that a user who has agreed to withdraw them does not lose one that was added while they were asked.
+/// What a command that withdraws some loads would take of some rows.
+fn plan_beside(app: &App, rows: &WithdrawnRows, loads: &BTreeMap<TimestampUs, LoadId>) -> Result<Withdrawal> {
+    let beside: Vec<LoadId> = loads.values().copied().collect();
+    Ok(app.node().meta().read().plan_withdrawal(rows, &beside, TimestampUs::MAX)?)
+}
+
+/// Identifies some loads and pushes, so that a user who has agreed to withdraw them loses none that came while they were asked.
 pub(in crate::writes) fn confirmation(all: &AllLoads) -> String {
-    let ids: Vec<u8> = all.loads.values().flat_map(|load| load.0.to_le_bytes()).collect();
-    Hash::of(&ids).to_string()
+    let ids = all.loads.values().flat_map(|load| load.0.to_le_bytes());
+    let bytes: Vec<u8> = ids.chain(all.pushed_rows.to_le_bytes()).collect();
+    Hash::of(&bytes).to_string()
 }
 
 /// What withdrawing the loads would concern. `None` if there are none.
 pub(in crate::writes) async fn planned(app: &App, all: &AllLoads) -> Result<Option<WithdrawalReport>> {
-    let plans = all.loads.values().map(|load| super::planned(app, &WithdrawnRows::Load(*load)));
-    report_of(app, plans.collect::<Result<_>>()?).await
+    let withdrawn = all.pushes().into_iter().chain(all.loads.values().copied().map(WithdrawnRows::Load));
+    let plans: Vec<Withdrawal> =
+        withdrawn.map(|rows| plan_beside(app, &rows, &all.loads)).collect::<Result<_>>()?;
+    report_of(app, plans).await
 }
 
 /// Makes again what was computed from the loads that the command of a load has withdrawn, and reports them. `None` if there are none.

@@ -129,12 +129,20 @@ impl Meta {
             .collect()
     }
 
-    /// Refuses to withdraw rows that would go on counting, because the load of a replay has them now.
-    fn check_not_rewritten(&self, history: HistoryId, wanted: WithdrawnSpan) -> Result<()> {
+    /// Refuses to withdraw rows that would go on counting, because the load of a replay has them now, and is not among those `beside` them.
+    fn check_not_rewritten(
+        &self,
+        history: HistoryId,
+        wanted: WithdrawnSpan,
+        beside: &[LoadId],
+    ) -> Result<()> {
         let hidden = self.withdrawn(history);
+        let is_beside = |time: TimestampUs| {
+            beside.iter().filter_map(|id| self.loads.get(id)).any(|load| load.commit_time == time)
+        };
         let spans = hidden.touching(wanted.first, wanted.last).iter();
         let mut copies = spans.map(|span| self.withdrawals.last_copy(history, span.first));
-        let Some(time) = copies.find(|time| !hidden.has(*time)) else { return Ok(()) };
+        let Some(time) = copies.find(|time| !hidden.has(*time) && !is_beside(*time)) else { return Ok(()) };
         let Some((id, _)) = self.loads().find(|(_, load)| load.commit_time == time) else { return Ok(()) };
         Err(Error::Conflict(format!(
             "a replay has rewritten these rows, so they are part of load:l{} now; withdraw all of that, remove the wrong rows from the \
@@ -176,11 +184,17 @@ impl Meta {
         Ok(ids.into_iter().filter_map(|other| self.load_with_id(other)).collect())
     }
 
-    /// Returns what a withdrawal at a commit time would take. It has no spans if all these rows are withdrawn already.
+    /// Returns what a withdrawal at a commit time would take. It has no spans if all these rows are withdrawn already. `beside` are the
+    /// loads that its command withdraws, too.
     ///
     /// # Errors
     /// The load or a view does not exist any more, or the times are not in order.
-    pub fn plan_withdrawal(&self, rows: &WithdrawnRows, at: TimestampUs) -> Result<Withdrawal> {
+    pub fn plan_withdrawal(
+        &self,
+        rows: &WithdrawnRows,
+        beside: &[LoadId],
+        at: TimestampUs,
+    ) -> Result<Withdrawal> {
         let mut spans: BTreeMap<HistoryId, Vec<WithdrawnSpan>> = BTreeMap::new();
         match rows {
             WithdrawnRows::Load(id) => {
@@ -193,7 +207,7 @@ impl Meta {
                 let (loads, read) = (self.loads_with(*id)?, self.catalog.histories());
                 for (_, load) in loads.into_iter().filter(|(_, load)| read.contains(&load.history)) {
                     let span = WithdrawnSpan { first: load.commit_time, last: load.commit_time, at };
-                    self.check_not_rewritten(load.history, span)?;
+                    self.check_not_rewritten(load.history, span, beside)?;
                     spans.entry(load.history).or_default().extend(self.withdrawn(load.history).rest_of(span));
                 }
                 if spans.is_empty() {
@@ -219,7 +233,7 @@ impl Meta {
                 for view in views {
                     let history = self.pushed_view(*view)?.history;
                     let span = WithdrawnSpan { first: *first, last: *last, at };
-                    self.check_not_rewritten(history, span)?;
+                    self.check_not_rewritten(history, span, beside)?;
                     spans.insert(history, self.not_pushed(history).rest_of(span));
                 }
             }
@@ -284,7 +298,7 @@ impl Meta {
         &self,
         at: Position,
         agent: Hash,
-        rows: &WithdrawnRows,
+        (rows, beside): (&WithdrawnRows, &[LoadId]),
         kind: Option<WithdrawalKind>,
         note: Hash,
     ) -> Result<(Withdrawal, Vec<Record>)> {
@@ -292,7 +306,7 @@ impl Meta {
         if kind.is_some() {
             self.check_level(Level::V0_20, "stating the kind of a withdrawal")?;
         }
-        let withdrawal = Withdrawal { kind, ..self.plan_withdrawal(rows, at.commit_time)? };
+        let withdrawal = Withdrawal { kind, ..self.plan_withdrawal(rows, beside, at.commit_time)? };
         let mut subjects = BTreeMap::new();
         match rows {
             WithdrawnRows::Load(id) => {
@@ -340,15 +354,22 @@ impl Meta {
         has_replacement: bool,
     ) -> Result<()> {
         self.check_level(Level::KEPT_PAST, "replacing all loads of a view")?;
-        let (WithdrawnRows::Load(first), true) = (first, has_replacement) else {
-            return Err(Error::Invalid(
-                "several loads are only withdrawn by a load that replaces them".into(),
-            ));
+        let first = match (first, has_replacement) {
+            (WithdrawnRows::Load(first), true) => Some(first),
+            (WithdrawnRows::Pushed { .. }, true) => {
+                self.check_level(Level::V0_20, "replacing pushed rows")?;
+                None
+            }
+            _ => {
+                return Err(Error::Invalid(
+                    "several loads are only withdrawn by a load that replaces them".into(),
+                ));
+            }
         };
-        let loads = further.iter().chain([first]).filter_map(|id| self.loads.get(id));
+        let loads = further.iter().chain(first).filter_map(|id| self.loads.get(id));
         let commits: BTreeSet<TimestampUs> =
             loads.filter(|load| load.kind().refreshed_for().is_none()).map(|load| load.commit_time).collect();
-        match commits.len() == further.len() + 1 {
+        match commits.len() == further.len() + usize::from(first.is_some()) {
             true => Ok(()),
             false => Err(Error::Invalid(
                 "each replaced load must exist, be of another commit, and be no refresh".into(),

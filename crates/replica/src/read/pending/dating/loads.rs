@@ -113,7 +113,7 @@ impl Dater<'_> {
             self.view.can_be_live() && (sender == Sender::Repair || self.schema.stated_time().is_some());
         let may_collide = |info: &SegmentInfo| {
             let Some(commits) = info.commit_times() else { return true };
-            let is_replaced = commits.min == commits.max && self.replaced.contains(&commits.min);
+            let is_replaced = self.replaced.has_all(commits.min, commits.max);
             let is_earlier =
                 commits.max < earliest && info.created_times.is_none_or(|times| times.max < earliest);
             !is_replaced && (may_look_dated || may_meet_earlier || !is_earlier)

@@ -14,8 +14,6 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
 use arrow::{
     array::{AsArray, RecordBatch},
     compute::concat_batches,
@@ -31,7 +29,9 @@ use lineate_segment::{
     versions::{RowOrder, has_late_changes},
 };
 use lineate_state::{catalog::watches::holds_rows_of, meta::Meta};
-use lineate_types::{ClockCorrections, DurationUs, EventIdentity, Revision, TimestampUs, ViewDefinition};
+use lineate_types::{
+    ClockCorrections, DurationUs, EventIdentity, Revision, TimestampUs, ViewDefinition, Withdrawals,
+};
 use tokio::task::spawn_blocking;
 
 pub use self::{
@@ -65,7 +65,7 @@ pub struct Dater<'a> {
     has_unique_ids: bool,
     has_source: bool,
     /// The commits that are withdrawn with the write.
-    replaced: BTreeSet<TimestampUs>,
+    replaced: Withdrawals,
 }
 
 /// When and by which route a row is sent.
@@ -100,13 +100,13 @@ impl<'a> Dater<'a> {
             delay: CreatedTimeRule::of(view, Calendar::Local),
             has_unique_ids,
             has_source: meta.source(&view.project, &view.name).is_some(),
-            replaced: BTreeSet::new(),
+            replaced: Withdrawals::default(),
         })
     }
 
     /// Ignores the rows of some commits.
     #[must_use]
-    pub fn replacing(self, replaced: BTreeSet<TimestampUs>) -> Self {
+    pub fn replacing(self, replaced: Withdrawals) -> Self {
         Self { replaced, ..self }
     }
 
@@ -358,7 +358,7 @@ impl<'a> Dater<'a> {
             };
             origins.entry(created).or_insert_with(|| self.origin_of(rank, first_write, clock));
         }
-        stored.retain(|version| !version.is_withdrawn && !self.replaced.contains(&version.rank.commit_time));
+        stored.retain(|version| !version.is_withdrawn && !self.replaced.has(version.rank.commit_time));
         let order = if self.view.identity.is_some() { RowOrder::Events } else { RowOrder::of(self.view) };
         let ranks_at = |rank: Rank| match self.view.created_time {
             Some(_) => order.key(rank, clock).created_time.unwrap_or(TimestampUs::MIN),
@@ -402,7 +402,12 @@ impl<'a> Dater<'a> {
             version.origin = origins.get(&version.counts_from).copied().unwrap_or(version.origin);
         }
         for version in versions.iter_mut().filter(|version| version.is_arrival) {
-            version.origin = if self.delay.is_some() { TimeOrigin::Delay } else { TimeOrigin::Replaced };
+            version.origin = match self.delay {
+                // A replacement takes the place of its load alone. Lookups would have got the live changes in any case.
+                _ if !self.replaced.is_empty() => TimeOrigin::Stated,
+                Some(_) => TimeOrigin::Delay,
+                None => TimeOrigin::Replaced,
+            };
         }
         versions.reverse();
         versions.sort_by_key(|version| version.counts_from);

@@ -16,7 +16,7 @@ use lineate_segment::{
     segment::{SegmentInfo, TimeRange},
     versions::id_fields,
 };
-use lineate_types::{DurationUs, EntityKey, TimestampUs, ViewDefinition, limits};
+use lineate_types::{DurationUs, EntityKey, TimestampUs, ViewDefinition, Withdrawals, limits};
 
 use super::{
     EventName, VersionTimes, event_names,
@@ -99,7 +99,7 @@ pub fn load_has_moved_ids(
     replica: &Replica,
     view: &ViewDefinition,
     segments: &[SegmentInfo],
-    replaced: &BTreeSet<TimestampUs>,
+    replaced: &Withdrawals,
 ) -> Result<bool> {
     let first_bucket = segments.iter().map(|info| info.first_bucket.0).min();
     let Some((period, first_bucket)) = period_of(segments).zip(first_bucket) else { return Ok(false) };
@@ -131,7 +131,7 @@ pub fn has_moved_ids(
     view: &ViewDefinition,
     (schema, rows): (&ViewSchema, &RecordBatch),
     period: TimeRange,
-    replaced: &BTreeSet<TimestampUs>,
+    replaced: &Withdrawals,
 ) -> Result<bool> {
     let rows = rows.slice(0, rows.num_rows().min(SAMPLED_ROWS));
     let event_times = rows.column(schema.event_time()).as_primitive::<TimestampMicrosecondType>().values();
@@ -161,7 +161,7 @@ pub fn has_moved_ids(
     let mut stored_times: HashMap<&EventName, BTreeSet<i64>> = HashMap::default();
     let mut has_deletions = rows.column(schema.deleted()).as_boolean().true_count() > 0;
     for_each_id(view, stored.runs(), &sampled, |event, rank, is_deleted| {
-        if !stored.withdrawals().has(rank.commit_time) && !replaced.contains(&rank.commit_time) {
+        if !stored.withdrawals().has(rank.commit_time) && !replaced.has(rank.commit_time) {
             stored_times.entry(event).or_default().insert(rank.event_time.0);
             has_deletions |= is_deleted;
         }
